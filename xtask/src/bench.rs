@@ -47,9 +47,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if ["help", "render"].contains(&name) || line.iter().any(|word| word == "--help" || word == "-h") {
         return program::run(benchmarks().args(line));
     }
+
     // A typing error should not show only after a long build.
     program::run(benchmarks().arg("--check").args(line))?;
     let mut command = prepare(name, arguments)?;
+
     let scratch = Scratch::claim()?;
     command.env(scratch::VARIABLE, scratch.path()).env("PILOTHOUSE_PROFILE", &arguments.profile);
     program::run(command.args(line))
@@ -65,6 +67,7 @@ fn prepare(name: &str, arguments: &Arguments) -> Result<Command> {
         "node-failure" => on_nodes(arguments, &[Need::Workers, Need::Routes])?,
         _ => bail!("the needs of the benchmark {name} are unknown: add them to xtask/src/bench.rs"),
     };
+
     match name {
         "backup" | "restore" => crate::test::use_minio(&mut command)?,
         "large-tenant" => {
@@ -102,6 +105,7 @@ fn on_this_machine(arguments: &Arguments) -> Result<Command> {
         (products::release_build(&workspace), workspace.target_directory.join("release"))
     };
     program::run(&mut build)?;
+
     let mut command = benchmarks();
     command.env("PILOTHOUSE_COMPONENTS", components::ensure(&release)?).env("PILOTHOUSE_BINARIES", binaries);
     Ok(command)
@@ -112,11 +116,13 @@ fn on_nodes(arguments: &Arguments, needs: &[Need]) -> Result<Command> {
         arguments.kubernetes == DEFAULT_KUBERNETES,
         "benchmarks on nodes run Kubernetes {DEFAULT_KUBERNETES}: remove --kubernetes"
     );
+
     requirements::ensure(&[&[Need::Root, Need::Images, Need::Nodes], needs].concat())?;
     let workspace = Workspace::read()?;
     // The management cluster is not measured, so it can use the faster build.
     program::run(&mut products::static_build(&workspace))?;
     images::with_profile(&arguments.profile)?;
+
     let mut command = benchmarks();
     command.env("PILOTHOUSE_COMPONENTS", components::ensure(&Release::pinned(DEFAULT_KUBERNETES)?)?);
     command.env("PILOTHOUSE_BINARIES", products::static_directory(&workspace));

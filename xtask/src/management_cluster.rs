@@ -28,6 +28,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let starts = starts_cluster(&arguments.words);
     let enforces_policies = starts && arguments.words.iter().any(|word| word == "--enforce-policies");
     let workspace = Workspace::read()?;
+
     // Managing the demo's cluster must not start the static build, which the demo avoids.
     let tool = if let Some(tool) = newest_tool(&workspace).filter(|_| !starts) {
         tool
@@ -41,6 +42,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         program::run(products::static_build(&workspace).arg("--quiet"))?;
         products::static_directory(&workspace).join(products::MANAGEMENT_CLUSTER)
     };
+
     let mut command = program::in_current_directory(tool);
     if starts {
         command.env("PILOTHOUSE_COMPONENTS", components::ensure(&release)?);
@@ -49,6 +51,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if enforces_policies {
         command.env("PILOTHOUSE_POLICY_TOOLS", components::ensure_tools(Tools::Policies)?);
     }
+
     Err(program::exec(command.args(&arguments.words)))
 }
 

@@ -53,6 +53,7 @@ pub(crate) fn link_for_demo(workspace: &Workspace) -> Result<()> {
         build.arg(format!("--config=profile.dev.package.{name}.strip='symbols'"));
     }
     program::run(&mut build)?;
+
     let directory = demo_directory(workspace);
     fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
     for name in names {
@@ -61,6 +62,7 @@ pub(crate) fn link_for_demo(workspace: &Workspace) -> Result<()> {
         let _absent = fs::remove_file(&target);
         fs::copy(source, &target).with_context(|| format!("cannot write {}", target.display()))?;
     }
+
     // This compiles nothing, and puts the dynamic binaries back.
     program::run(debug_build(workspace).arg("--quiet"))
 }
@@ -105,6 +107,7 @@ fn cross_build<'a>(
     if profile == TEST_PROFILE && architecture.target() == host_target() {
         return static_build(workspace);
     }
+
     let build = cargo_build(profile, packages);
     let mut build = link_statically(workspace, build, architecture.target());
     if architecture.target() != host_target() {

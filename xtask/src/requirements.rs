@@ -208,10 +208,12 @@ pub(crate) fn ensure(needs: &[Need]) -> Result<()> {
         is_root || !needs.contains(&Need::Root),
         "this command creates network namespaces and mounts: run it as root"
     );
+
     let missing = || packages(needs).filter(|package| !(package.is_installed)()).collect::<Vec<_>>();
     if is_root && Path::new("/etc/debian_version").exists() && !missing().is_empty() {
         install(&missing())?;
     }
+
     ensure!(missing().is_empty(), describe_missing(&missing()));
     Ok(())
 }
@@ -224,6 +226,7 @@ pub(crate) fn ensure_go(minimum: &str) -> Result<()> {
     command.env("GOTOOLCHAIN", "local").args(["env", "GOVERSION"]).current_dir("/");
     let output = program::output(&mut command).ok();
     let found = output.as_deref().map(|output| output.trim().trim_start_matches("go"));
+
     ensure!(
         found.is_some_and(|found| compare_versions(found, minimum).is_ge()),
         "Go {minimum} or newer is needed to build Kubernetes and etcd (found: {}): install it from \
@@ -286,6 +289,7 @@ fn install(missing: &[&Package]) -> Result<()> {
     let names: Vec<_> = missing.iter().map(|package| package.name).collect();
     eprintln!("Installing Debian packages: {}", names.join(" "));
     program::output(program::program("apt-get").args(["update", "--quiet"]))?;
+
     let mut command = program::program("apt-get");
     command.env("DEBIAN_FRONTEND", "noninteractive");
     // Without --no-remove, apt could remove Docker CE to install runc.

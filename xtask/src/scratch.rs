@@ -51,6 +51,7 @@ impl Scratch {
             .prefix(PREFIX)
             .tempdir_in(parent)
             .with_context(|| format!("cannot create a directory in {}", parent.display()))?;
+
         let path = directory.path().join(LOCK);
         let lock = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
         lock.lock().with_context(|| format!("cannot lock {}", path.display()))?;
@@ -102,6 +103,7 @@ fn delete(directory: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
+
     for entry in entries {
         let entry = entry?;
         if entry.file_name() == LOCK {
@@ -113,6 +115,7 @@ fn delete(directory: &Path) -> io::Result<()> {
             std::fs::remove_file(entry.path())?;
         }
     }
+
     std::fs::remove_dir_all(directory)
 }
 
@@ -128,6 +131,7 @@ fn kill_processes_of(directory: &Path) -> Result<()> {
         if stopwatch.elapsed() > CLEANUP_TIMEOUT {
             bail!("processes {left:?} still use {} and do not exit after SIGKILL", directory.display());
         }
+
         for process in left {
             let _gone = kill(process, Signal::SIGKILL);
         }
@@ -182,8 +186,10 @@ mod tests {
         assert!(!killed.exists());
         assert_eq!(left.wait().unwrap().signal(), Some(Signal::SIGKILL as i32));
         assert_eq!(used.try_wait().unwrap(), None, "the process of a live run must survive");
+
         drop(living);
         assert_eq!(used.wait().unwrap().signal(), Some(Signal::SIGKILL as i32), "killed with its run");
+
         let gone = second.path().to_owned();
         drop(second);
         assert!(!gone.exists());

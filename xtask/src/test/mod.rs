@@ -50,6 +50,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let long = if arguments.long { Long::Included } else { Long::Excluded };
     let selection = Selection::parse(&arguments.words, long)?;
     let suites: BTreeSet<_> = arguments.suites.iter().copied().collect();
+
     ensure!(
         selection.options.is_empty() || !suites.contains(&Suite::Release),
         "the release suite does not support {}: use only filters, --skip, --exact and --list",
@@ -58,6 +59,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if !selection.only_lists {
         check_before_building(&suites, &release)?;
     }
+
     let mut steps = Steps::new(if selection.only_lists { 1 } else { 1 + suites.len() });
     steps.start(steps::BUILD_TESTS);
     let scratch = Scratch::claim()?;
@@ -67,20 +69,24 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         .any(|suite| suites.contains(suite));
     let context =
         Context { release, workspace, scratch: scratch.path(), selection: &selection, needs_all_suites };
+
     let build_tests = || suites.iter().map(|suite| context.plan(*suite)).collect::<Result<Vec<_>>>();
     // With a filter, only the built tests show whether a control plane is needed.
     let runs_smoke = suites.contains(&Suite::Smoke) && !selection.is_narrowed() && !selection.only_lists;
     let build_components = || runs_smoke.then(|| components::ensure_minimal(&context.release)).transpose();
     let (plans, _) = steps::in_parallel(build_tests, build_components)?;
+
     let selected: Vec<_> = plans.iter().flat_map(|plan| &plan.tests).collect();
     selection.check(&selected)?;
     ensure!(!plans.iter().all(Plan::is_empty), "no test is selected");
+
     if selection.only_lists {
         for test in selected {
             println!("{}", test.name);
         }
         return Ok(());
     }
+
     requirements::ensure(&plans.iter().flat_map(Plan::requirements).collect::<Vec<_>>())?;
 
     let outcomes = run_suites(&plans, &mut steps, |plan| context.run(plan));
@@ -144,6 +150,7 @@ mod tests {
         let read = |file: &str| std::fs::read_to_string(crate::checkout::root().join(file)).unwrap();
         let (ci, nightly) = (read(".ci/run"), read(".github/workflows/nightly.yaml"));
         assert!(ci.contains("xtask test\n"), "CI runs the default suites");
+
         for suite in Suite::value_variants() {
             let is_run = match suite {
                 Suite::Unit | Suite::Smoke => true,
@@ -161,10 +168,12 @@ mod tests {
     fn a_failed_suite_is_counted_and_later_suites_still_run() {
         let test = selection::Test { name: "any".into(), is_long: false };
         let plans = [Suite::Unit, Suite::Smoke].map(|suite| Plan { suite, tests: vec![test.clone()] });
+
         let outcomes = run_suites(&plans, &mut Steps::new(2), |plan| {
             ensure!(plan.suite != Suite::Unit, "a test failed");
             Ok(())
         });
+
         let summary = summary(&outcomes);
         assert!(summary.starts_with("unit         FAILED"), "{summary}");
         assert!(summary.ends_with("\nsuites: 1 passed, 1 failed"), "{summary}");

@@ -119,11 +119,13 @@ impl Context<'_> {
             return Ok(Plan { suite, tests: Vec::new() });
         }
         program::run(self.cargo_test(suite).arg("--no-run"))?;
+
         let list = |options: &[&str]| program::output(self.cargo_test(suite).arg("--").args(options));
         let mut tests = match suite {
             Suite::Release => release::steps(),
             _ => selection::parse_lists(&list(&["--list"])?, &list(&["--list", "--ignored"])?),
         };
+
         let module = if suite == Suite::Unit { String::new() } else { format!("{}::", suite.name()) };
         tests.retain(|test| test.name.starts_with(&module) && self.selection.includes(test));
         Ok(Plan { suite, tests })
@@ -141,6 +143,7 @@ impl Context<'_> {
             Suite::Chart if !self.selection.is_narrowed() => chart::check()?,
             _ => {}
         }
+
         // All batches run even if one fails.
         let batches = batches(&plan.tests, &stores::selected(self.selection.long != Long::Excluded));
         let results: Vec<_> = batches.iter().map(|batch| self.run_batch(plan.suite, batch)).collect();
@@ -187,6 +190,7 @@ impl Context<'_> {
             stores::select(&mut command, store)?;
             eprintln!("\n=== With {store}");
         }
+
         let options = &self.selection.options;
         // Cargo starts the emulator.
         let is_emulated = fixtures_of(names(&batch.tests)).contains(&Fixture::Emulator);
@@ -203,6 +207,7 @@ impl Context<'_> {
             let Some(store) = &batch.store else { return result };
             return result.with_context(|| format!("with {store}"));
         }
+
         // A second control plane on two cores would cause timeouts.
         let defaults = [("--test-threads", "--test-threads=1"), ("--nocapture", "--nocapture")];
         let is_set = |name: &str| options.iter().any(|option| option.starts_with(name));
@@ -270,6 +275,7 @@ mod tests {
             ("local::backup::outages::b", false),
             ("local::backup::outages::c", true),
         ];
+
         assert_eq!(split(&tests), [":a", "minio:b,c", "seaweedfs:b"]);
     }
 
@@ -281,6 +287,7 @@ mod tests {
             ("hosted::readme::c", false),
             ("hosted::upgrade::an_emulated_upgrade", false),
         ];
+
         assert_eq!(split(&tests), [":b,c", ":an_emulated_upgrade", ":a"]);
     }
 }

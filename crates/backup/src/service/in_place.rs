@@ -116,12 +116,14 @@ async fn plan(
     timeline: Option<String>,
     target: Target,
 ) -> Result<(Download, Vec<u8>), RestoreError> {
-    let (store, settings) = (service.store()?, &service.settings);
+    let store = service.store()?;
+    let cluster = &service.settings.cluster;
     let catalog = store.catalog().await?;
     let plan = match &timeline {
-        Some(name) if *name != settings.cluster => catalog.plan(Some(name), target)?,
-        _ => catalog.plan_own(&settings.cluster, service.owner, target)?,
+        Some(name) if name != cluster => catalog.plan(Some(name), target)?,
+        _ => catalog.plan_own(cluster, service.owner, target)?,
     };
+
     let read_bundle = async |timeline: &Timeline, revision| {
         let name = timeline.bundle_at(revision).ok_or_else(|| RestoreError::NoBundle(timeline.id.clone()))?;
         Ok(store.read_bundle(&timeline.id, name).await?)
@@ -129,12 +131,14 @@ async fn plan(
     Box::pin(Download::new(&store, &catalog, plan, read_bundle)).await
 }
 
+/// Sends the snapshot and then the changes. Starts again with other objects if one is unreadable.
 async fn send_state(mut download: Download, channel: &mut Channel) -> Result<(), SessionError> {
     loop {
         let mut sent = send_chunks(channel, download.snapshot()).await;
         if sent.is_ok() {
             sent = send_chunks(channel, download.changes()).await;
         }
+
         match sent {
             Err(SessionError::Store(error)) => download.fall_back(error.into()).await?,
             result => return result,
@@ -158,6 +162,7 @@ async fn send_chunks(
         let (Request::Read, _) = channel.receive().await? else {
             return Err(ChannelError::Unexpected.into());
         };
+
         let mut chunk = Vec::new();
         while !has_ended && chunk.len() < CHUNK_BYTES {
             match next().await? {
@@ -165,6 +170,7 @@ async fn send_chunks(
                 None => has_ended = true,
             }
         }
+
         channel.send(Chunk::Data, &chunk).await?;
         if chunk.is_empty() {
             return Ok(());

@@ -85,25 +85,29 @@ pub(super) async fn sync_members(instances: &Instances<'_>) -> Result<(String, V
         anyhow::Ok((name, state))
     };
     let mut pending: FuturesUnordered<_> = running.into_iter().map(sync).collect();
-    let (mut names, mut states) = (Vec::new(), Vec::new());
-    let mut result = Err(not_running(Component::Etcd));
+
+    let mut names = Vec::new();
+    let mut states = Vec::new();
+    let mut majority = Err(not_running(Component::Etcd));
     loop {
-        let patience = if result.is_ok() { MINORITY_TIMEOUT } else { Duration::MAX };
-        match timeout(patience, pending.next()).await {
+        let max_wait = if majority.is_ok() { MINORITY_TIMEOUT } else { Duration::MAX };
+        match timeout(max_wait, pending.next()).await {
             Ok(Some(Ok((name, state)))) => {
                 names.push(name);
                 states.push(state);
-                result = rules::check_majority(&states).map_err(anyhow::Error::from);
+                majority = rules::check_majority(&states).map_err(anyhow::Error::from);
             }
             Ok(Some(Err(error))) if is_busy(&error) => return Err(error),
-            Ok(Some(Err(error))) if states.is_empty() => result = Err(error),
+            Ok(Some(Err(error))) if states.is_empty() => majority = Err(error),
             Ok(Some(Err(_))) => {}
-            // A scale-down removes the first member last.
-            Ok(None) | Err(_) => {
-                return result.map(|()| (names.into_iter().min().unwrap_or_default(), states));
-            }
+            Ok(None) | Err(_) => break,
         }
     }
+    majority?;
+
+    // A scale-down removes the first member last.
+    let first = names.into_iter().min().unwrap_or_default();
+    Ok((first, states))
 }
 
 pub(super) async fn connect_backup(instances: &Instances<'_>) -> Result<Connection> {
@@ -128,36 +132,39 @@ pub(super) async fn prepare(
     let wrong_identity =
         "cannot open the current keys; pass an identity whose public key is in backup.recipients";
     let identity: Identity = String::from_utf8_lossy(&identity_text).parse().context(wrong_identity)?;
+
     let mut backup = connect_backup(instances).await?;
     let (first, states) = sync_members(instances).await?;
     let SelectedState { timeline, target } = request.state.clone();
-    let serves =
-        rules::check_members(&states, target == backup::store::Target::Latest, request.discard_data)?;
+    let is_latest = target == backup::store::Target::Latest;
+    let serves = rules::check_members(&states, is_latest, request.discard_data)?;
+
     // This also proves that the identity can undo the restore.
     let keys: CurrentKeys = backup.call(service::Request::Keys).await?;
-    let bundle = KeyBundle::open(&STANDARD.decode(&keys.bundle).unwrap_or_default(), &identity)
+    let current_bundle = KeyBundle::open(&STANDARD.decode(&keys.bundle).unwrap_or_default(), &identity)
         .context(wrong_identity)?;
-    let now = DataKeys::open(&bundle.keys, &identity)?;
+    let current = DataKeys::open(&current_bundle.keys, &identity)?;
 
     let undo = if serves { check_undo(&mut backup, request).await? } else { Undo::Impossible };
+
     print_stderr("Reading the backup.");
-    let (mut planned, bundle) =
+    let (mut planned, encrypted_bundle) =
         backup.transfer::<Planned>(service::Request::Plan { timeline, target }, &[]).await?;
-    let bundle = KeyBundle::open(&bundle, &identity).context(
+    let restored_bundle = KeyBundle::open(&encrypted_bundle, &identity).context(
         "cannot open the keys of that state; add an identity whose public key was in \
          backup.recipients at that time to the identity file, or choose another state",
     )?;
-    let then = DataKeys::open(&bundle.keys, &identity)?;
+    let restored = DataKeys::open(&restored_bundle.keys, &identity)?;
     let version =
-        rules::check_version(then.kubernetes_version.as_deref(), now.kubernetes_version.as_deref())?;
+        rules::check_version(restored.kubernetes_version.as_deref(), current.kubernetes_version.as_deref())?;
 
     let mut member = build_copy(instances, &mut backup, &first, &mut planned, request.confirmed).await?;
 
     let settings = instances.settings_record().await?;
     let config = Box::pin(instances.bootstrap_config()).await?;
     let mut content = Content::new(
-        &encryption_keys(now.encryption_keys.as_bytes())?,
-        &encryption_keys(then.encryption_keys.as_bytes())?,
+        &encryption_keys(current.encryption_keys.as_bytes())?,
+        &encryption_keys(restored.encryption_keys.as_bytes())?,
         settings.api_server.as_ref(),
         config.as_ref(),
         &request.kms_key_ids,
@@ -165,8 +172,10 @@ pub(super) async fn prepare(
     if settings.api_server.as_ref().is_some_and(|api| api.kms.is_some()) {
         content.current_kms_key = Box::pin(current_kms_key(control_plane)).await;
     }
+
     let report = check_objects(&mut member, content, serves).await?;
     member.transfer::<()>(member::Request::Finish, &[]).await?;
+
     let mut differences = changed_settings(config.as_ref(), &settings, &report);
     differences.extend(version);
     let summary = summary(&planned.description, &report, &differences, serves);
@@ -187,7 +196,9 @@ async fn current_kms_key(control_plane: &Target) -> Option<String> {
     let status = control_plane.observer().await.ok()?.status().await.ok()?;
     let serving = status.of(Component::KubeApiserver).filter(|it| it.ready && it.is_in(State::Running));
     let mut hashes = serving.filter_map(|it| it.signals.kms_key_hash.clone());
-    hashes.next().filter(|first| hashes.all(|other| other == *first))
+
+    let first = hashes.next()?;
+    if hashes.all(|other| other == first) { Some(first) } else { None }
 }
 
 /// Tries to store etcd's current revision. That shows whether an undo is possible, and makes the last
@@ -196,6 +207,7 @@ async fn check_undo(backup: &mut Connection, request: &RestoreRequest) -> Result
     print_stderr("Checking the backup.");
     let is_optional = request.discard_data || !request.confirmed;
     let stored = backup.flush(if is_optional { OPTIONAL_FLUSH_TIMEOUT } else { FLUSH_TIMEOUT }).await?;
+
     let undo = Undo::decide(stored.is_ok(), request.discard_data);
     if let Err(cause) = stored {
         if undo.is_none() && request.confirmed {
@@ -218,9 +230,11 @@ async fn build_copy(
     loop {
         let connect = async || instances.connect::<MemberState>(Component::Etcd, name).await;
         let (mut member, _) = Box::pin(retry(CLEANUP_TIMEOUT, connect)).await?;
+
         print_stderr(&format!("Restoring a copy on the volume of {name}."));
         member.call::<()>(member::Request::Begin { transfer: planned.transfer.clone(), may_reclaim }).await?;
         let Some(replacement) = copy(backup, &mut member).await? else { return Ok(member) };
+
         print_stderr("An object in the backup is unreadable. Starting again with other objects.");
         *planned = replacement;
     }
@@ -257,22 +271,25 @@ async fn check_objects(member: &mut Connection, mut content: Content, serves: bo
             content.add_current(object);
         }
     }
+
     while let Some(page) = read_page(member, member::Request::ReadRestored).await? {
         let mut writes = Vec::new();
         for object in &page {
             writes.extend(content.add_restored(object, rand::random()));
         }
+
         if !writes.is_empty() {
             member.transfer::<()>(member::Request::Apply, &Change::encode_all(writes)).await?;
         }
     }
+
     Ok(content.finish()?)
 }
 
 async fn read_page(member: &mut Connection, request: member::Request) -> Result<Option<Vec<Change>>> {
     let ((), data) = member.transfer(request, &[]).await?;
     let page = Change::decode_all(&data).map_err(|_| member.error(ChannelError::Unexpected))?;
-    Ok(Some(page).filter(|page| !page.is_empty()))
+    Ok(if page.is_empty() { None } else { Some(page) })
 }
 
 /// A tenant can edit `kubeadm-config`, so a difference is only reported.
@@ -280,9 +297,11 @@ fn changed_settings(config: Option<&Config>, record: &RecordedSettings, report: 
     let (Some(stored), Some(config)) = (&report.kubeadm_config, config) else {
         return Vec::new();
     };
+
     let configured = config.nodes.join_address.as_ref().or(config.advertise.join.address.as_ref());
     let join_address =
         configured.map(ToString::to_string).or_else(|| record.nodes.as_ref()?.join_address.clone());
+
     let network = &config.network;
     let values = json!({
         "clusterName": config.cluster_name,
@@ -304,19 +323,22 @@ fn summary(target: &str, report: &Report, differences: &[String], serves: bool) 
             report.objects, report.decrypted
         ),
     ];
+
     if report.needing_kms > 0 {
         lines.push(format!(
             "Not checked, because only your KMS plugin decrypts them: {}.",
             report.needing_kms
         ));
     }
+
     lines.push(format!("\n{report}"));
     if !differences.is_empty() {
         lines.push(format!("These settings keep their current values:\n  {}\n", differences.join("\n  ")));
     }
     if !serves {
-        lines
-            .push("etcd is not serving, so writes after the end of the backup cannot be saved.\n".to_owned());
+        let warning = "etcd is not serving, so writes after the end of the backup cannot be saved.\n";
+        lines.push(warning.to_owned());
     }
+
     lines.join("\n")
 }

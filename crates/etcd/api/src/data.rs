@@ -27,14 +27,9 @@ impl MemberClient {
                 entry.insert(self.request(TIMEOUT, "grant a lease", grant).await?.id());
             }
         }
-        let operation = |Change { key, value, ttl }| {
-            let lease = ttl.and_then(|ttl| leases.get(&ttl)).map(|id| PutOptions::new().with_lease(*id));
-            match value {
-                Some(value) => TxnOp::put(key, value, lease),
-                None => TxnOp::delete(key, None),
-            }
-        };
-        let transaction = Txn::new().and_then(changes.into_iter().map(operation).collect::<Vec<_>>());
+
+        let operations: Vec<_> = changes.into_iter().map(|change| operation(change, &leases)).collect();
+        let transaction = Txn::new().and_then(operations);
         self.request(TIMEOUT, "apply changes", client.txn(transaction)).await.map(drop)
     }
 
@@ -48,6 +43,15 @@ impl MemberClient {
     pub fn pages(&self, start: &str, end: &str) -> ChangeReader {
         ChangeReader { client: self.clone(), scan: RangeScan::new(start, end, PAGE) }
     }
+}
+
+/// Returns the put or delete that makes `change`. `leases` has the ID of a lease for each TTL.
+fn operation(change: Change, leases: &BTreeMap<u32, i64>) -> TxnOp {
+    let Some(value) = change.value else {
+        return TxnOp::delete(change.key, None);
+    };
+    let lease = change.ttl.and_then(|ttl| leases.get(&ttl));
+    TxnOp::put(change.key, value, lease.map(|id| PutOptions::new().with_lease(*id)))
 }
 
 /// Reads a range in the order of its keys.
@@ -64,7 +68,9 @@ impl ChangeReader {
         }
         let page = self.client.read_page(&mut self.scan).await?;
 
-        let (mut ttls, mut changes) = (BTreeMap::from([(0, None)]), Vec::new());
+        // A key without a lease has the lease ID 0.
+        let mut ttls = BTreeMap::from([(0, None)]);
+        let mut changes = Vec::new();
         for pair in page.kvs() {
             let ttl = match ttls.entry(pair.lease()) {
                 Entry::Occupied(known) => *known.get(),
@@ -72,14 +78,14 @@ impl ChangeReader {
             };
             changes.push(Change { key: pair.key().into(), value: Some(pair.value().into()), ttl });
         }
-        Ok(Some(changes).filter(|changes| !changes.is_empty()))
+        Ok(if changes.is_empty() { None } else { Some(changes) })
     }
 
     /// The remaining seconds of a lease. etcd reports -1 for an expired one.
     async fn ttl(&self, lease: i64) -> Result<u32, EtcdError> {
         let mut client = self.client.client.clone();
-        let lease =
+        let response =
             self.client.request(TIMEOUT, "read a lease", client.lease_time_to_live(lease, None)).await?;
-        Ok(lease.ttl().clamp(0, i32::MAX.into()) as u32)
+        Ok(response.ttl().clamp(0, i32::MAX.into()) as u32)
     }
 }

@@ -30,23 +30,29 @@ impl EtcdPages {
         range: GetOptions,
     ) -> Result<GetResponse, Error> {
         loop {
-            let limit = if self.keys == 1 { usize::MAX } else { MAX_PAGE_BYTES };
+            let max_bytes = if self.keys == 1 { usize::MAX } else { MAX_PAGE_BYTES };
             let options = range.clone().with_limit(self.keys.try_into().unwrap_or(i64::MAX));
-            match client.clone().max_decoding_message_size(limit).get(from, Some(options)).await {
+
+            match client.clone().max_decoding_message_size(max_bytes).get(from, Some(options)).await {
                 Ok(page) => {
-                    let bytes: usize = page.kvs().iter().map(|it| it.key().len() + it.value().len()).sum();
-                    if bytes < MAX_PAGE_BYTES / 4 && page.more() {
-                        self.keys = self.max_keys.min(self.keys * 2);
-                    }
+                    self.grow_after(&page);
                     return Ok(page);
                 }
-                Err(Error::GRpcStatus(status))
-                    if self.keys > 1 && i32::from(status.code()) == OUT_OF_RANGE =>
-                {
-                    self.keys = 1;
-                }
+                Err(error) if self.keys > 1 && is_too_large(&error) => self.keys = 1,
                 Err(error) => return Err(error),
             }
         }
     }
+
+    /// Doubles the number of keys per request if `page` was small and more keys follow.
+    fn grow_after(&mut self, page: &GetResponse) {
+        let bytes: usize = page.kvs().iter().map(|pair| pair.key().len() + pair.value().len()).sum();
+        if bytes < MAX_PAGE_BYTES / 4 && page.more() {
+            self.keys = self.max_keys.min(self.keys * 2);
+        }
+    }
+}
+
+fn is_too_large(error: &Error) -> bool {
+    matches!(error, Error::GRpcStatus(status) if i32::from(status.code()) == OUT_OF_RANGE)
 }

@@ -87,6 +87,7 @@ impl Change {
         for number in [length(&self.key)?, value_length, self.ttl.unwrap_or(ABSENT)] {
             output.write_all(&number.to_be_bytes())?;
         }
+
         output.write_all(&self.key)?;
         output.write_all(self.value.as_deref().unwrap_or_default())
     }
@@ -111,24 +112,27 @@ impl Change {
         if input.fill_buf()?.is_empty() {
             return Ok(None);
         }
+
         let mut header = [[0; 4]; 3];
         input.read_exact(header.as_flattened_mut())?;
-        let [key, value, ttl] = header.map(u32::from_be_bytes);
-        let mut bytes = |length: u32| {
-            let mut bytes = Vec::new();
-            let read = input.by_ref().take(length.into()).read_to_end(&mut bytes)?;
-            if read as u64 == u64::from(length) {
-                Ok(bytes)
-            } else {
-                Err(io::Error::from(io::ErrorKind::UnexpectedEof))
-            }
-        };
-        Ok(Some(Self {
-            key: bytes(key)?,
-            value: (value != ABSENT).then(|| bytes(value)).transpose()?,
-            ttl: (ttl != ABSENT).then_some(ttl),
-        }))
+        let [key_length, value_length, ttl] = header.map(u32::from_be_bytes);
+
+        let key = read_bytes(input, key_length)?;
+        let value = if value_length == ABSENT { None } else { Some(read_bytes(input, value_length)?) };
+        let ttl = if ttl == ABSENT { None } else { Some(ttl) };
+        Ok(Some(Self { key, value, ttl }))
     }
+}
+
+/// Reads exactly `length` bytes. The buffer grows with the data, so a corrupt length allocates no more
+/// than the input needs.
+fn read_bytes(input: &mut impl BufRead, length: u32) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let read = input.by_ref().take(length.into()).read_to_end(&mut bytes)?;
+    if read as u64 != u64::from(length) {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(bytes)
 }
 
 #[cfg(test)]
@@ -149,6 +153,7 @@ mod tests {
             for change in &changes {
                 change.write_to(&mut file).unwrap();
             }
+
             prop_assert_eq!(Change::decode_all(&file).unwrap(), changes);
             prop_assert!(Change::decode_all(&file[..file.len() - 1]).is_err());
         }

@@ -86,8 +86,10 @@ pub(super) async fn write_history(
     };
     fill_etcd(&mut etcd, objects.count, entry).await;
     until_all_is_stored(&mut etcd, backups).await?;
+
     let (code, output, error) = source.command(&["backup", "create"]).await;
     ensure!(code == 0, "cannot take a base: {output}{error}");
+
     let keys = (revisions / WRITES_PER_KEY).max(1);
     let put = |number: usize| {
         let mut client = etcd.kv_client();

@@ -25,6 +25,7 @@ async fn forward(mut client: TcpStream, server: SocketAddr, latency: Duration) -
     let mut server = TcpStream::connect(server).await?;
     client.set_nodelay(true)?;
     let ((mut requests, mut to_client), (responses, mut to_server)) = (client.split(), server.split());
+
     let delay = async {
         let mut request = Vec::with_capacity(64 << 10);
         while requests.read_buf(&mut request).await? > 0 {
@@ -34,6 +35,7 @@ async fn forward(mut client: TcpStream, server: SocketAddr, latency: Duration) -
         }
         Ok(())
     };
+
     let mut responses = BufReader::with_capacity(1 << 20, responses);
     tokio::select! {
         closed = delay => closed,

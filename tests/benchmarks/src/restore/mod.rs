@@ -98,6 +98,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     let includes = |part: Part| arguments.parts.contains(&part);
     let (minio, directory) = (Minio::start().await, tempfile::tempdir()?);
     let snapshot = directory.path().join("final.db");
+
     let mut sides = Vec::new();
     for build in arguments.builds.all() {
         println!("{}: writing {} objects and {revisions} revisions", builds::name(&build), base.count);
@@ -134,6 +135,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
             }
         }
     }
+
     // This part is last, because each restore in place changes the latest state in the store.
     if includes(Part::InPlace) {
         Box::pin(in_place(rounds, &mut sides)).await?;
@@ -146,6 +148,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
             builds::print_comparison("  without the API", &row.without_api, &other.without_api);
         }
     }
+
     let page = tables(rounds, &sides[0], &baseline, &steps);
     page.print();
     if includes(Part::Baseline) && includes(Part::New) {
@@ -171,6 +174,7 @@ async fn in_place(rounds: u32, sides: &mut [Side]) -> Result<()> {
         plane.until_ready(TIMEOUT).await;
         side.source.until_verified().await;
     }
+
     for _ in 0..rounds {
         for side in &mut *sides {
             let times = Box::pin(side.source.restore_in_place()).await?;
@@ -183,6 +187,7 @@ async fn in_place(rounds: u32, sides: &mut [Side]) -> Result<()> {
 fn tables(rounds: u32, side: &Side, baseline: &Sample, steps: &Steps) -> Page {
     let conditions = format!("Interleaved rounds: {rounds}. {}", side.source.description);
     let mut page = Page::of_this_run("restore", &conditions);
+
     if !baseline.0.is_empty() {
         let cells = |title: &str, total: &Sample, without_api: &Sample| {
             [title.to_owned(), range(total, 1, "s"), range(without_api, 1, "s"), ratio(total, baseline)]
@@ -191,6 +196,7 @@ fn tables(rounds: u32, side: &Side, baseline: &Sample, steps: &Steps) -> Page {
         rows.extend(side.rows.iter().map(|(title, row)| cells(title, &row.total, &row.without_api)));
         page.table("totals", &["Restore", "Time", "Of which without the API", "Ratio"], rows);
     }
+
     let rows = steps.0.iter().map(|(name, seconds)| [name.clone(), range(seconds, 2, "s")]);
     page.table("steps", &["Step", "Time"], rows);
     page

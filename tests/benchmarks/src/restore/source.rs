@@ -50,12 +50,14 @@ impl Source {
         plane.until_ready(TIMEOUT).await;
         let record = plane.state_directory().join("version-record");
         eventually("the version is recorded", TIMEOUT, async || record.metadata()).await;
+
         let pid = plane.instance("etcd-backup-0").await.supervisor_pid.context("etcd-backup does not run")?;
         let (mut memory, mut revision) = (0.0, 0);
         tokio::select! {
             written = data::write_history(&plane, &backups, base, revisions) => revision = written?,
             failed = data::track_memory(pid, &mut memory) => failed?,
         }
+
         let objects = data::count(&mut plane.etcd().await).await?;
         let latest = backups.catalog().await.plan(None, Target::Latest)?;
         let logged = revision - latest.base.name.start;
@@ -63,6 +65,7 @@ impl Source {
             logged >= i64::try_from(revisions)?,
             "a newer base has shortened the log to {logged} revisions"
         );
+
         let description = format!(
             "The base has {} objects in {} MiB, and takes {} MiB in the store.\n\
              The log has {revisions} revisions.\n\
@@ -83,10 +86,12 @@ impl Source {
             &[&SMALLEST[..], &[QUOTA, data::ENCRYPTION], &flags.each_ref().map(String::as_str)].concat(),
         );
         plane.set_build(&self.build);
+
         // No measurement pays for the writes of the one before.
         shell("sync").await;
         let began = OffsetDateTime::now_utc();
         plane.start();
+
         // Running `pilothouse status` ten times per second would slow the restore down.
         let log =
             |name| std::fs::read_to_string(plane.state_directory().join("instances").join(name).join("log"));
@@ -98,24 +103,29 @@ impl Source {
             }
         })
         .await;
+
         plane
             .until("etcd is ready", TIMEOUT, |all| all.iter().any(|it| it.component == "etcd" && it.ready))
             .await;
         let etcd_ready = OffsetDateTime::now_utc();
+
         plane
             .until("the API is ready", TIMEOUT, |all| {
                 all.iter().any(|it| it.component == "kube-apiserver" && it.ready)
             })
             .await;
         let api_ready = OffsetDateTime::now_utc();
+
         plane.until_ready(TIMEOUT).await;
         let all_ready = OffsetDateTime::now_utc();
+
         self.check(&plane).await?;
         if let Some(steps) = steps
             && let Err(error) = steps.add(began..etcd_ready, &log("pilothouse")?, &log("etcd-0")?)
         {
             println!("warning: cannot time the steps: {error:#}");
         }
+
         // A killed etcd with a large database can still hold its ports when the next control plane starts.
         plane.stop().await;
         Ok([etcd_ready, all_ready].map(|ready| Times {

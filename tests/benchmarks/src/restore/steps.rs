@@ -23,6 +23,7 @@ impl Steps {
             let mut lines = etcd_log.lines().filter(|line| line.contains(text));
             lines.find_map(time).with_context(|| format!("etcd's log lacks {text:?}"))
         };
+
         let mut start = period.start;
         for (phase, end, log) in [
             ("Plan and download", first("")?, up_log),

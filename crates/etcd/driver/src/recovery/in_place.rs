@@ -59,8 +59,12 @@ enum SessionError {
     Etcd(#[from] EtcdError),
     #[error("{0}; choose another time, or change etcd.version first")]
     Version(String),
-    #[error("the volume has {} MiB free, but the restore needs {} MiB; expand the volume, or try \
-         --yes, which first deletes old quarantined data", free / MIB, needed / MIB)]
+    #[error(
+        "the volume has {} MiB free, but the restore needs {} MiB; expand the volume, or try \
+         --yes, which first deletes old quarantined data",
+        free / MIB,
+        needed / MIB
+    )]
     Space { free: u64, needed: u64 },
     #[error("the member is still starting or recovering; `pilothouse status` shows why")]
     Unfinished,
@@ -110,12 +114,14 @@ impl Session<'_> {
         };
         tracing::info!(bytes = transfer.snapshot_bytes, "preparing a restore in place");
         self.receive_snapshot(channel, &transfer, may_reclaim).await?;
+
         let current = Box::pin(self.serving_client()).await;
-        let mut known =
-            transfer.summary.highest_revision.max(record.and_then(|it| it.first_revision).unwrap_or(0));
+        let recorded_revision = record.and_then(|record| record.first_revision).unwrap_or(0);
+        let mut highest_revision = transfer.summary.highest_revision.max(recorded_revision);
         if let Some(current) = &current {
-            known = known.max(current.status(REQUEST_TIMEOUT).await?.revision);
+            highest_revision = highest_revision.max(current.status(REQUEST_TIMEOUT).await?.revision);
         }
+
         let token = random_identifier();
         let input = Input {
             source: Source::InPlace,
@@ -123,11 +129,12 @@ impl Session<'_> {
             directory: member.volume.restored_data(),
             token: &token,
             revision: transfer.summary.revision,
-            highest_revision: known,
+            highest_revision,
             bump_revision: DEFAULT_BUMP_REVISION,
         };
         let builder = Box::pin(Builder::start(member, self.recovery, input)).await?;
         channel.send((), &[]).await?;
+
         Box::pin(self.serve_data(channel, builder.client(), current, may_reclaim)).await?;
         let first_revision = Box::pin(builder.finish()).await?;
         channel.send((), &[]).await?;
@@ -137,6 +144,7 @@ impl Session<'_> {
         if !may_serve && Box::pin(self.serving_client()).await.is_some() {
             return Err(SessionError::Changed);
         }
+
         let checkpoint = Checkpoint {
             origin: Origin::InPlace { id },
             phase: Phase::Built,
@@ -153,6 +161,7 @@ impl Session<'_> {
         while member.desired.known().is_empty() {
             sleep(POLL_INTERVAL).await;
         }
+
         let has_data = self.follow_record(record).await?;
         let child = self.child.borrow();
         Ok(MemberState {
@@ -174,18 +183,26 @@ impl Session<'_> {
             let is_recovering = files.blocking(VolumeFiles::recovery_checkpoint).await?.is_some();
             let volume = files.blocking(VolumeFiles::read).await?;
             let has_data = volume.data == Data::Present;
-            let cluster = volume.identity.filter(|_| has_data).map(|identity| identity.cluster.to_string());
-            if record.zip(cluster).is_some_and(|(record, cluster)| record.abandoned.contains(&cluster)) {
-                running.inspect(|child| child.abandon());
+
+            if has_data
+                && let Some(record) = record
+                && let Some(identity) = &volume.identity
+                && record.abandoned.contains(&identity.cluster.to_string())
+            {
+                if let Some(child) = running {
+                    child.abandon();
+                }
             } else if !is_recovering {
                 return Ok(has_data);
             }
+
             sleep(POLL_INTERVAL).await;
         }
     }
 
     fn running_child(&self) -> Option<Rc<Child>> {
-        self.member.status.document().pid.map(|_| Rc::clone(&self.child.borrow()))
+        let is_running = self.member.status.document().pid.is_some();
+        if is_running { Some(Rc::clone(&self.child.borrow())) } else { None }
     }
 
     async fn serving_client(&self) -> Option<MemberClient> {
@@ -197,7 +214,7 @@ impl Session<'_> {
         self.member.peers.serving_client().await
     }
 
-    /// Leaves the last request without a response.
+    /// Writes the snapshot to the volume. Leaves the last request without a response.
     async fn receive_snapshot(
         &self,
         channel: &mut Channel,
@@ -208,12 +225,14 @@ impl Session<'_> {
         if let Some(mismatch) = version_mismatch(self.member, &transfer.summary.etcd_version) {
             return Err(SessionError::Version(mismatch));
         }
+
         // etcdutl copies the snapshot, and etcd allocates two segments of its log in advance.
         let needed = 2 * (transfer.snapshot_bytes + LOG_SEGMENT_BYTES);
         if may_reclaim {
             volume.blocking(move |volume| volume.reclaim_space(needed)).await?;
         }
         self.check_space(needed).await?;
+
         volume.blocking(|volume| Ok(base_fs::create_private_directory(&volume.restore_directory())?)).await?;
         loop {
             channel.send((), &[]).await?;
@@ -221,6 +240,7 @@ impl Session<'_> {
             if data.is_empty() {
                 return self.check_space(needed - transfer.snapshot_bytes).await;
             }
+
             self.check_space(data.len() as u64).await?;
             volume.blocking(move |volume| volume.append_to_snapshot(&data)).await?;
         }
@@ -279,25 +299,32 @@ impl Session<'_> {
         Ok(())
     }
 
+    /// Saves the checkpoint, switches the cluster record before `deadline`, and abandons the old data.
     async fn commit(&self, checkpoint: Checkpoint, deadline: Instant) -> Result<(), SessionError> {
         let member = self.member;
         let _exclusive = self.recovery.steps.lock().await;
         if member.volume.blocking(|volume| Ok(volume.has_recovery_files())).await? {
             return Err(SessionError::Unfinished);
         }
+
         member.volume.blocking(VolumeFiles::use_restored_data).await?;
         save_checkpoint(member, checkpoint.clone()).await?;
+
+        // `timeout_at` polls its future once even if the deadline has passed.
         if Instant::now() >= deadline {
             return Err(SessionError::Slow);
         }
-        if !timeout_at(deadline, switch_record(member, &checkpoint))
+        let has_switched = timeout_at(deadline, switch_record(member, &checkpoint))
             .await
-            .map_err(|_| SessionError::Slow)??
-        {
+            .map_err(|_| SessionError::Slow)??;
+        if !has_switched {
             return Err(SessionError::Changed);
         }
+
         tracing::info!(revision = checkpoint.first_revision, "a restore in place has replaced the cluster");
-        self.running_child().inspect(|child| child.abandon());
+        if let Some(child) = self.running_child() {
+            child.abandon();
+        }
         Ok(())
     }
 
