@@ -53,6 +53,8 @@ pub(crate) fn settings(config: &Config) -> Result<ServerSettings, RuntimeError> 
         instance: instance_name(config)?,
         listen_address: config.secure_address(ports::CERTIFICATE_AUTHORITY),
         naming: naming(config),
+        // No hosts are known yet. With a settings record, `check_and_serve` replaces this channel
+        // with one that follows the record. Without a record, the list stays empty.
         node_hosts: tokio::sync::watch::channel(Vec::new()).1,
         lifetimes: Lifetimes(lifetimes.iter().map(|(profile, time)| (*profile, time.0)).collect()),
         rotation: rotation(config),
@@ -98,6 +100,7 @@ fn rotation(config: &Config) -> RotationSettings {
     }
 }
 
+/// Selects where the state is stored: in the objects of a release, or in local directories.
 fn environment(config: &Config) -> Result<Environment, ConfigError> {
     match (&config.management.release, &config.state.authority.directory) {
         (Some(name), None) => Ok(Environment::Release(Box::new(release(config, name)?))),
@@ -152,30 +155,12 @@ impl RestoreCheck for ReleaseValues {
     }
 }
 
-/// A backup has the imported keys, so a restore takes precedence over an import.
+/// Returns where the first keys come from, or `None` if the certificate authority generates them. A
+/// backup has the imported keys, so a restore takes precedence over an import.
 fn key_source(config: &Config) -> Result<Option<KeySource>, ConfigError> {
     let Config { restore, import, .. } = config;
     if let Some(request) = restore.request() {
-        let identity_secret = required(
-            restore.identity_secret.clone(),
-            "restore.identitySecret",
-            "the Secret with the age identity",
-        )?;
-
-        let emulated = config.emulated_version().map(|it| it.to_string());
-        let kubernetes_version = emulated.or_else(|| config.kubernetes_version.clone());
-        let values = match restore.expect.values.as_ref().and_then(serde_json::Value::as_object) {
-            Some(values) => Config::new(&Document(values.clone()))?,
-            None => config.clone(),
-        };
-
-        return Ok(Some(KeySource::Backup {
-            request,
-            identity_secret,
-            kubernetes_version,
-            check: Arc::new(ReleaseValues(values)),
-            settings_record: config.state.settings_record.as_ref().and_then(Location::object),
-        }));
+        return backup_source(config, request).map(Some);
     }
 
     ensure(
@@ -198,6 +183,36 @@ fn key_source(config: &Config) -> Result<Option<KeySource>, ConfigError> {
     }))
 }
 
+/// Describes the keys of the backup that `request` selects, and what that backup is checked against.
+fn backup_source(config: &Config, request: String) -> Result<KeySource, ConfigError> {
+    let identity_secret = required(
+        config.restore.identity_secret.clone(),
+        "restore.identitySecret",
+        "the Secret with the age identity",
+    )?;
+
+    // The backup's minor version must be the one that the API servers behave as. That is the
+    // emulated version if there is one (`docs/design/backup.md#new-control-plane`).
+    let emulated = config.emulated_version().map(|it| it.to_string());
+    let kubernetes_version = emulated.or_else(|| config.kubernetes_version.clone());
+
+    // The backup's settings record covers all components, but `config` is only that of this process.
+    // The chart and `pilothouse up` therefore pass the values to compare in `restore.expect.values`.
+    let values = match config.restore.expect.values.as_ref().and_then(serde_json::Value::as_object) {
+        Some(values) => Config::new(&Document(values.clone()))?,
+        None => config.clone(),
+    };
+
+    Ok(KeySource::Backup {
+        request,
+        identity_secret,
+        kubernetes_version,
+        check: Arc::new(ReleaseValues(values)),
+        settings_record: config.state.settings_record.as_ref().and_then(Location::object),
+    })
+}
+
+/// Returns the settings of a control plane outside a release, with its state in `directory`.
 fn directories(
     Config { state, peers, import, restore, .. }: &Config,
     directory: PathBuf,

@@ -50,6 +50,8 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
         std::future::pending::<()>().await;
     };
 
+    // Only the server or an error ends this wait. The other branches never complete, so that open
+    // requests can finish after a signal.
     tokio::select! {
         served = Box::pin(check_and_serve(settings, &config, &registry, &stop)) => served?,
         () = async { health.await; std::future::pending().await } => {}
@@ -62,8 +64,9 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
     Ok(0)
 }
 
-/// A new subnet or a missing name in the API servers' certificates would disconnect their clients
-/// (`docs/design/settings.md#changes`).
+/// Waits until the settings record, if there is one, accepts the values, and then serves until
+/// `stop` is canceled. The check comes first, because a new subnet or a missing name in the API
+/// servers' certificates would disconnect their clients (`docs/design/settings.md#changes`).
 async fn check_and_serve(
     settings: ServerSettings,
     config: &Config,
@@ -78,6 +81,8 @@ async fn check_and_serve(
         return Ok(());
     }
 
+    // The record overrides values that would delete something without consent, so the settings are
+    // read again.
     let mut settings = args::settings(&record.enforced_config())?;
     settings.node_hosts = record.node_hosts();
     tokio::select! {
@@ -86,7 +91,8 @@ async fn check_and_serve(
     }
 }
 
-/// This process holds the permission to evict, because no tenant can connect to it
+/// Evicts the release's Pods from unreachable nodes, or waits forever if that is disabled. The task
+/// runs in this process, because no tenant can connect to it and abuse the permission
 /// (`docs/design/management-cluster.md#dead-nodes`).
 async fn evict_unreachable_pods(config: &Config, registry: StatusRegistry) -> anyhow::Result<Infallible> {
     match &config.management.release {
@@ -98,8 +104,9 @@ async fn evict_unreachable_pods(config: &Config, registry: StatusRegistry) -> an
     }
 }
 
-/// This process does not depend on etcd, and a rollback repairs its Deployment
-/// (`docs/design/etcd.md#rollback`).
+/// Replaces outdated etcd Pods while etcd has no leader to do that, or waits forever without an etcd
+/// StatefulSet. The task runs in this process, because it does not depend on etcd and a rollback
+/// repairs its Deployment (`docs/design/etcd.md#rollback`).
 async fn replace_stranded_etcd_pods(config: &Config, registry: StatusRegistry) -> anyhow::Result<Infallible> {
     match (&config.management.release, config.peer(Component::Etcd).stateful_set) {
         (Some(release), Some(stateful_set)) => {
@@ -117,6 +124,7 @@ impl ExtraCommand for Extra {
     }
 }
 
+/// Prints the certificates of a state directory, and returns the exit code.
 fn print(arguments: &Inspect) -> anyhow::Result<u8> {
     let found = inspect::inspect(&arguments.state_dir)?;
     let text = match arguments.output {

@@ -43,6 +43,9 @@ impl Source {
     /// Returns the restore that the section `restore` describes, if it has a URL.
     pub fn read(Config { restore, .. }: &Config) -> Result<Option<Self>, ConfigError> {
         let Some(url) = &restore.url else { return Ok(None) };
+        // In the values, 0 means that no revision is selected.
+        let revision = Some(restore.revision).filter(|it| *it != 0);
+
         Ok(Some(Self {
             store: StoreConfig {
                 url: parse("restore.url", url)?,
@@ -55,7 +58,7 @@ impl Source {
                 "the file with the age identity",
             )?,
             cluster: restore.cluster.clone(),
-            target: target(restore.parsed_time()?, Some(restore.revision).filter(|it| *it != 0)),
+            target: target(restore.parsed_time()?, revision),
         }))
     }
 }
@@ -135,6 +138,7 @@ pub(crate) struct Download {
     /// The paths of the objects that turned out to be unreadable.
     lost: Vec<String>,
     state: Resolved,
+    /// The highest revision in any related timeline, which the restored cluster must not reuse.
     highest_revision: i64,
     data_identity: Identity,
 }
@@ -239,8 +243,8 @@ impl Restore {
         let plan = catalog.plan(cluster, source.target)?;
 
         let read_keys =
-            async |timeline: &Timeline, revision| open(&store, timeline, revision, &identity).await;
-        let (data, (newest, target_keys)) =
+            async |timeline: &Timeline, revision| open_keys(&store, timeline, revision, &identity).await;
+        let (data, TimelineKeys { newest, at_target }) =
             Box::pin(Download::new(&store, &catalog, plan, read_keys)).await?;
 
         Ok(Self {
@@ -253,7 +257,7 @@ impl Restore {
             newest_keys: newest.keys,
             later_keys: Vec::new(),
             without_keys: Vec::new(),
-            target_keys,
+            target_keys: at_target,
         })
     }
 
@@ -274,6 +278,7 @@ impl Restore {
             });
         }
 
+        // If that control plane backs up to the source's store, `self.catalog` has its timelines.
         let (other_store, other) = match backup.filter(|it| it.url != self.source.store.url) {
             Some(backup) => self.open_other(backup).await.map_err(RestoreError::BackupStore)?,
             None => (self.data.store.clone(), Catalog::default()),
@@ -298,9 +303,7 @@ impl Restore {
                 Relation::Concurrent => None,
             };
 
-            let is_complete =
-                keys.as_ref().is_some_and(|it| it.next.is_none()) && timeline.newest_bundle().is_some();
-            if timeline.has_data() && !is_complete {
+            if timeline.has_data() && !are_newest_keys(keys.as_ref(), timeline) {
                 self.without_keys.push(timeline.id.escape_debug().to_string());
             }
             self.later_keys.extend(keys.map(|it| it.keys));
@@ -332,24 +335,37 @@ impl Restore {
 
 /// The newest of several bundles that an identity opens.
 struct Opened {
+    /// The content of the bundle, in which the CA keys are still encrypted.
     keys: Vec<u8>,
-    /// The bundle after it, which is encrypted to another identity.
+    /// The bundle after it, which is encrypted to another identity. `None` if no bundle was
+    /// skipped.
     next: Option<BundleName>,
 }
 
+/// Whether `opened` has the last keys that `timeline` used: no later bundle was skipped or is damaged.
+fn are_newest_keys(opened: Option<&Opened>, timeline: &Timeline) -> bool {
+    opened.is_some_and(|it| it.next.is_none()) && timeline.newest_bundle().is_some()
+}
+
+/// The two bundles that a restore needs from its timeline.
+struct TimelineKeys {
+    newest: Opened,
+    at_target: Vec<u8>,
+}
+
 /// Returns the newest keys and the keys at `revision`.
-async fn open(
+async fn open_keys(
     store: &Store,
     timeline: &Timeline,
     revision: i64,
     identity: &Identity,
-) -> Result<(Opened, Vec<u8>), RestoreError> {
+) -> Result<TimelineKeys, RestoreError> {
     let newest = open_newest(store, timeline, timeline.bundles.last(), identity).await?;
     let target = open_newest(store, timeline, timeline.bundle_at(revision), identity).await?;
     match target.next {
         // An earlier bundle may lack the keys that encrypt the data.
         Some(next) => Err(RestoreError::RecipientChanged { last_revision: next.revision - 1 }),
-        None => Ok((newest, target.keys)),
+        None => Ok(TimelineKeys { newest, at_target: target.keys }),
     }
 }
 
@@ -360,9 +376,11 @@ async fn open_newest(
     last: Option<&BundleName>,
     identity: &Identity,
 ) -> Result<Opened, RestoreError> {
+    let Some(last) = last else { return Err(RestoreError::NoBundle(timeline.id.clone())) };
+
     let mut next = None;
     let mut rejection = None;
-    let end = timeline.bundles.partition_point(|it| Some(it) <= last);
+    let end = timeline.bundles.partition_point(|it| it <= last);
     for name in timeline.bundles[..end].iter().rev() {
         match open_bundle(store, timeline, name, identity).await {
             Ok(keys) => return Ok(Opened { keys, next }),
@@ -478,7 +496,8 @@ impl fmt::Display for Restore {
     }
 }
 
-/// Returns the target for the flags that select a time or a revision.
+/// Returns the target for the flags that select a time or a revision. The time takes precedence,
+/// and the default is the latest state.
 pub fn target(time: Option<OffsetDateTime>, revision: Option<i64>) -> Target {
     time.map(Target::Time).or(revision.map(Target::Revision)).unwrap_or(Target::Latest)
 }

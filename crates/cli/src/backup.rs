@@ -57,7 +57,7 @@ pub(crate) async fn verify(
 }
 
 /// Opens the key bundles that a restore can need, and reports those that fail. Returns the data
-/// identity.
+/// identity, or `None` if no bundle opens. `response` then already holds a failure.
 async fn open_bundles(
     store: &Store,
     timeline: &Timeline,
@@ -70,16 +70,21 @@ async fn open_bundles(
         let _ = writeln!(response.text, "{}: {problem}", timeline.id);
     };
 
-    let earliest = timeline.bases.first().map_or(i64::MAX, |base| base.manifest.point.revision);
-    let oldest = timeline.bundle_at(earliest);
+    let oldest_needed = match timeline.bases.first() {
+        Some(base) => timeline.bundle_at(base.manifest.point.revision),
+        // No state can be restored yet, so only the current keys matter.
+        None => timeline.newest_bundle(),
+    };
     if timeline.bundles.is_empty() {
         fail(format_args!("all key bundles are missing, so nothing can be restored"));
-    } else if oldest.is_none() {
+    } else if oldest_needed.is_none() {
         fail(format_args!("the key bundle for the earliest state is missing"));
     }
 
+    // If the oldest needed bundle is missing, all bundles are checked.
+    let needed = timeline.bundles.iter().filter(|name| oldest_needed.is_none_or(|oldest| *name >= oldest));
     let mut data_identity = None;
-    for name in timeline.bundles.iter().filter(|name| Some(*name) >= oldest) {
+    for name in needed {
         let encrypted = match store.read_bundle(&timeline.id, name).await {
             Err(error @ StoreError::Damaged { .. }) => {
                 fail(format_args!("{error}"));
@@ -88,7 +93,8 @@ async fn open_bundles(
             read => read?,
         };
 
-        // The outer file authenticates the CA keys inside it, so they stay encrypted.
+        // The CA keys are a second age file inside the bundle. Opening the bundle authenticates
+        // them, so they need not be decrypted.
         let bundle = KeyBundle::open(&encrypted, identity);
         match bundle.and_then(|bundle| bundle.data_identity.parse()) {
             Ok(opened) => data_identity = Some(opened),

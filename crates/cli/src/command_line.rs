@@ -54,11 +54,13 @@ pub fn main() -> ExitCode {
     }
 }
 
+/// Runs a subcommand, and returns its exit code.
 async fn run(action: Action, signals: &Signals) -> Result<u8> {
     match action {
         Action::Up(arguments) if arguments.dry_run => {
             print_line(local::dry_run(&arguments.request()?).await?.trim_end())
         }
+        // `--detach` starts the same command line again with `--background`, which must not detach.
         Action::Up(arguments) if arguments.detach && arguments.background.is_none() => {
             up_detached(*arguments, signals).await
         }
@@ -71,7 +73,8 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         Action::Wait { timeout, ignore_rotations, plane } => {
             let wait = async {
                 let target = plane.target()?;
-                let verdict = target.wait(timeout, !ignore_rotations, &[], Duration::ZERO).await?;
+                let first_report = Duration::ZERO;
+                let verdict = target.wait(timeout, !ignore_rotations, &[], first_report).await?;
                 print_line(&completion(&verdict))
             };
             interruptible(signals, wait, None).await
@@ -94,10 +97,11 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         }
         Action::Restore(arguments) => restore(arguments, signals).await,
         Action::Logs(LogsArguments { target, follow, tail, plane }) => {
-            let plane = plane.target()?;
+            let control_plane = plane.target()?;
             let request = LogRequest { target, follow, tail };
+            // A signal is the normal end of `--follow`, so it counts as success.
             tokio::select! {
-                printed = plane.logs(&request) => printed?,
+                printed = control_plane.logs(&request) => printed?,
                 _ = signals.stop_requested() => {}
             }
             Ok(SUCCESS)

@@ -37,12 +37,13 @@ impl JoinCommand {
     /// Creates a token that expires after `lifetime`. `client` is an administrator of the cluster
     /// that the node joins.
     pub(crate) async fn create(client: kube::Client, lifetime: Duration) -> Result<Self> {
-        let (address, pins, bundle) = discover(&cluster_info(&client).await?).context(
+        let Discovery { address, pins, bundle } = discover(&cluster_info(&client).await?).context(
             "ConfigMap kube-public/cluster-info has no valid address and CA; cluster-bootstrap \
              repairs it within a minute",
         )?;
 
         let expiry = expiry_after(lifetime).context("--ttl is too long")?;
+        // Kubernetes prescribes these lengths for the two parts of a bootstrap token.
         let id = random_text(6);
         let secret = random_text(16);
         let data = [
@@ -85,6 +86,7 @@ impl JoinCommand {
                 },
                 "nodeRegistration": {"kubeletExtraArgs": [{"name": "cloud-provider", "value": "external"}]},
             });
+            // The shell gets the file's content as `$0`, and pipes it into the command in `$@`.
             return format!(
                 r#"sh -c '{keepalive}; echo "$0" | "$@"' '{file}' kubeadm join --config /dev/stdin"#
             );
@@ -95,6 +97,7 @@ impl JoinCommand {
         let mut words = vec![format!("kubeadm join {quote}{address}{quote} --token {token}")];
         words.extend(pins);
         let join = words.join(" --discovery-token-ca-cert-hash ");
+        // The second `sh` fills `$0`, so that `$@` is the whole kubeadm command.
         format!(r#"sh -c '{keepalive}; exec "$@"' sh {join}"#)
     }
 
@@ -132,7 +135,8 @@ fn keepalive_script() -> String {
     )
 }
 
-/// Returns the kubeconfig in cluster-info.
+/// Waits for cluster-info, and returns its kubeconfig. If the ConfigMap lacks that key, the result
+/// is empty, which [`discover`] rejects.
 async fn cluster_info(client: &kube::Client) -> Result<String> {
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), "kube-public");
     let deadline = Instant::now() + TIMEOUT;
@@ -150,20 +154,32 @@ async fn cluster_info(client: &kube::Client) -> Result<String> {
     )
 }
 
-/// Returns the address, the pins and the bundle. The address is restricted to the characters of a host
-/// and port, because a tenant can edit cluster-info and the result is pasted into a root shell.
-fn discover(kubeconfig: &str) -> Option<(String, Vec<String>, String)> {
+/// The fields of a [`JoinCommand`] that come from cluster-info.
+struct Discovery {
+    address: String,
+    pins: Vec<String>,
+    bundle: String,
+}
+
+/// Parses the kubeconfig in cluster-info. Returns `None` unless it has a safe address and valid CAs.
+fn discover(kubeconfig: &str) -> Option<Discovery> {
     let cluster = Kubeconfig::from_yaml(kubeconfig).ok()?.clusters.pop()?.cluster?;
     let address = cluster.server?.strip_prefix("https://")?.to_owned();
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-:[]".contains(it);
-    if address.starts_with('-') || !address.chars().all(is_plain) {
+    if !is_safe_in_shell(&address) {
         return None;
     }
 
     let pem = STANDARD.decode(cluster.certificate_authority_data?).ok()?;
     let bundle = bundle_certificates(&pem).ok()?;
     let pins = bundle.iter().map(|certificate| public_key_pin(certificate)).collect::<Option<_>>()?;
-    Some((address, pins, STANDARD.encode(pem)))
+    Some(Discovery { address, pins, bundle: STANDARD.encode(pem) })
+}
+
+/// Returns whether `address` has only the characters of a host and port, and is not a flag. A tenant
+/// can edit cluster-info, and the join command is pasted into a root shell.
+fn is_safe_in_shell(address: &str) -> bool {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-:[]".contains(it);
+    !address.starts_with('-') && address.chars().all(is_plain)
 }
 
 /// Returns the hash by which kubeadm recognizes a CA.
@@ -172,6 +188,8 @@ fn public_key_pin(der: &[u8]) -> Option<String> {
     Some(sha256_hex(certificate.public_key().raw))
 }
 
+/// Awaits a request to the API servers for at most [`TIMEOUT`]. `action` completes the phrase
+/// "cannot".
 async fn request<T>(
     action: &'static str,
     request: impl Future<Output = Result<T, kube::Error>>,
@@ -269,7 +287,7 @@ mod tests {
         let address = |server: &str| {
             let data = STANDARD.encode(&ca);
             let cluster = format!("{{server: '{server}', certificate-authority-data: '{data}'}}");
-            discover(&format!("clusters: [{{name: '', cluster: {cluster}}}]")).map(|(address, ..)| address)
+            discover(&format!("clusters: [{{name: '', cluster: {cluster}}}]")).map(|found| found.address)
         };
         assert_eq!(address("https://[2001:db8::9]:443").as_deref(), Some("[2001:db8::9]:443"));
         for edited in ["https://a:1; id", "https://$(id):1", "https://--config", "http://a:1"] {

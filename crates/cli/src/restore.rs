@@ -46,6 +46,7 @@ pub(crate) async fn restore(
 ) -> Result<()> {
     let instances = Instances::open(target).await?;
     let identity = shell_quote(&request.identity_file);
+    // `undo_kms_keys` is known after `prepare`, and `previous` once the last write is stored.
     let mut requested = Switch {
         id: format!("{:032x}", rand::random::<u128>()),
         timeline: request.state.timeline.clone(),
@@ -57,10 +58,12 @@ pub(crate) async fn restore(
     if let Some(switched) = Box::pin(finish_interrupted(&instances, target, request.confirmed)).await? {
         print(&describe(&switched, target, &identity));
         // The only member with the restored data may have lost its volume since then.
-        let (_, states) = sync_members(&instances).await?;
-        if rules::may_have_data(&states) {
+        let members = sync_members(&instances).await?;
+        if rules::may_have_data(&members.states) {
             until_healthy(&instances, target, None).await?;
-            if switched.timeline == requested.timeline && switched.target == requested.target {
+            let is_same_request =
+                switched.timeline == requested.timeline && switched.target == requested.target;
+            if is_same_request {
                 return Ok(());
             }
         }
@@ -70,7 +73,8 @@ pub(crate) async fn restore(
     print(&prepared.summary);
     check_before_outage(&instances, target, &mut prepared, request.confirmed).await.context(UNCHANGED)?;
     if !request.confirmed {
-        print(if prepared.serves && prepared.undo == Undo::Impossible {
+        let needs_discard_data = prepared.serves && prepared.undo == Undo::Impossible;
+        print(if needs_discard_data {
             "Nothing was changed. Use --discard-data --yes to restore this state without an undo."
         } else {
             "Nothing was changed. Add --yes to restore this state."
@@ -102,7 +106,8 @@ async fn finish_interrupted(
         None => return Ok(None),
     };
 
-    // The other command may still run.
+    // A busy member means that the command that set the fence is still running. Other errors are
+    // left to the switch, which retries.
     if let Err(error) = sync_members(instances).await
         && is_busy(&error)
     {
@@ -142,7 +147,8 @@ pub(crate) async fn unfence(target: &Target) -> Result<String> {
     Ok(outcome + "Removed the fence. Follow the start with `pilothouse status`.")
 }
 
-/// Describes a switch that has taken place.
+/// Describes a switch that has taken place, with the command that undoes it. `identity` is the text
+/// that this command shows for `--identity`.
 fn describe(switch: &Switch, target: &Target, identity: &str) -> String {
     let restored = format!("Restored {}.", switch.target);
     let Some(StoredState { timeline, revision }) = &switch.previous else {
@@ -160,14 +166,19 @@ fn describe(switch: &Switch, target: &Target, identity: &str) -> String {
 
 /// Waits for the control plane, and then for its backup. A failing backup is only a warning
 /// (`docs/design/backup.md#failing-backups`).
-/// `lock` keeps another restore from taking the starting members for a lost quorum.
+///
+/// `lock` is the connection to etcd-backup, which serves one restore at a time. It stays open while
+/// the members start, because another restore would mistake them for a cluster that has lost its
+/// quorum.
 async fn until_healthy(
     instances: &Instances<'_>,
     target: &Target,
     lock: Option<Box<Connection>>,
 ) -> Result<()> {
     print_stderr("Waiting for the control plane and its backup. You can interrupt this safely.");
-    Box::pin(target.wait(HEALTH_TIMEOUT, false, &[Component::EtcdBackup], USUAL_START))
+    let with_rotations = false;
+    let ignored = [Component::EtcdBackup];
+    Box::pin(target.wait(HEALTH_TIMEOUT, with_rotations, &ignored, USUAL_START))
         .await
         .context("the data is restored, but the control plane is not healthy yet")?;
     drop(lock);

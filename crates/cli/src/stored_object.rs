@@ -34,6 +34,7 @@ impl Keyring {
         let (nonce, secretbox) = ciphertext.split_first_chunk::<NONCE_BYTES>()?;
         let mut candidates = self.0.iter().filter(|(key, _)| *key == needed);
         let plain = candidates.find_map(|(_, cipher)| cipher.decrypt(&Nonce::from(*nonce), secretbox).ok());
+        // The plain text must also be in a format that an API server stores.
         plain.filter(|plain| StoredValue::parse(plain) != StoredValue::Unknown)
     }
 

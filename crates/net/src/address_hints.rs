@@ -16,10 +16,14 @@ static CURRENT: LazyLock<watch::Sender<AddressHints>> = LazyLock::new(watch::Sen
 
 /// Replaces the hints of this process.
 pub fn set(hints: AddressHints) {
-    CURRENT.send_if_modified(|current| std::mem::replace(current, hints) != *current);
+    CURRENT.send_if_modified(|current| {
+        let is_modified = *current != hints;
+        *current = hints;
+        is_modified
+    });
 }
 
-/// Returns the hints for a DNS name.
+/// Returns the hints for a DNS name. The set is empty if there are none.
 pub fn of(name: &str) -> BTreeSet<IpAddr> {
     CURRENT.borrow().get(name).cloned().unwrap_or_default()
 }
@@ -38,6 +42,7 @@ pub fn from_slices<'a>(slices: impl IntoIterator<Item = &'a EndpointSlice>) -> A
         let domain = format!("{service}.{namespace}.svc");
 
         for endpoint in &slice.endpoints {
+            // Kubernetes treats an endpoint without this condition as ready.
             if endpoint.conditions.as_ref().and_then(|it| it.ready) == Some(false) {
                 continue;
             }

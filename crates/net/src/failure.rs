@@ -71,7 +71,8 @@ impl Failure {
         let remedy =
             format!("check that server, and the DNS and network between it and the instance ({cause})");
 
-        // The operator must still learn that a revoked kubeconfig may work.
+        // A blocked revocation keeps its own reason and message, because the operator must learn
+        // that a revoked kubeconfig may still work.
         if reason == Reason::RevocationBlocked {
             return Problem::new(reason, &self.message, remedy);
         }
@@ -81,7 +82,8 @@ impl Failure {
 }
 
 impl FailedConnection {
-    /// Searches `error` and its causes by type, so the text of a tenant's webhook cannot match.
+    /// Returns the failed connection in `error` or its causes, if there is one. It searches by
+    /// type, so the text of a tenant's webhook cannot match.
     fn find(mut error: &(dyn Error + 'static)) -> Option<Self> {
         loop {
             if let Some(copy) = error.downcast_ref::<Self>() {

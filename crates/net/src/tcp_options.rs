@@ -16,6 +16,6 @@ pub(crate) fn set_user_timeout(stream: &TcpStream, milliseconds: u32) {
     }
 }
 
-/// Only Linux has this option.
+/// Does nothing, because only Linux has this option.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn set_user_timeout(_stream: &TcpStream, _milliseconds: u32) {}

@@ -37,17 +37,21 @@ fn judge(observation: Observation, blocked: &mut Blocked) -> ControlFlow<TestOut
     let status = observation.status(now);
     let verdict = Verdict::of(&status, now);
 
-    let passed = verdict.outstanding(false).next().is_none() && reaches_etcd(&status);
+    let passed = verdict.is_complete_except_rotations() && reaches_etcd(&status);
     let outcome = TestOutcome { passed, output: printable(&table(&status, &verdict, now)) };
     let is_blocked = blocked.check(&verdict, Instant::now()).is_some();
     if passed || is_blocked { ControlFlow::Break(outcome) } else { ControlFlow::Continue(outcome) }
 }
 
-/// Returns false if API servers are ready and none of them reaches etcd. The last API server stays
-/// ready for some seconds without etcd. A sleeping one reports no state.
+/// Returns false if API servers are ready and none of them reaches etcd. Readiness alone does not
+/// show that, because the last API server stays ready for some seconds without etcd.
 pub fn reaches_etcd(status: &ControlPlaneStatus) -> bool {
     let ready = status.instances.iter().filter(|it| it.component == Component::KubeApiserver && it.ready);
-    ready.filter_map(|it| it.signals.serving).max().is_none_or(|best| best >= Serving::Slowly)
+    match ready.filter_map(|it| it.signals.serving).max() {
+        Some(best) => best >= Serving::Slowly,
+        // No API server is ready, which the verdict reports, or all of them sleep.
+        None => true,
+    }
 }
 
 /// Tracks for how long a change has needed the operator.

@@ -13,8 +13,8 @@ use crate::release::Observation;
 use crate::table::table;
 use crate::verdict::Verdict;
 
-/// The problems that do not fail the test. A tool such as Flux undoes a change whose test fails. That ends
-/// no such risk, and could undo its repair.
+/// The problems that do not fail the test. A tool such as Flux rolls back a change whose test
+/// fails. A rollback removes none of these risks, and could undo the change that repairs one.
 const TOLERATED_RISKS: [Reason; 5] = [
     Reason::EtcdClaimDeleted,
     Reason::EtcdMembersShareNode,
@@ -34,6 +34,7 @@ pub async fn check_release(
     poll_release(api, health, release, timeout, judge).await
 }
 
+/// Ends the polling once the test passes. Tolerated risks are shown, but only as notices.
 fn judge(observation: Observation) -> ControlFlow<TestOutcome, TestOutcome> {
     let now = OffsetDateTime::now_utc();
     let mut status = observation.status(now);
@@ -44,7 +45,7 @@ fn judge(observation: Observation) -> ControlFlow<TestOutcome, TestOutcome> {
     }
 
     let verdict = Verdict::of(&status, now);
-    let passed = verdict.is_healthy() && verdict.outstanding(false).next().is_none();
+    let passed = verdict.is_healthy() && verdict.is_complete_except_rotations();
     let outcome = TestOutcome { passed, output: printable(&table(&status, &verdict, now)) };
     if passed { ControlFlow::Break(outcome) } else { ControlFlow::Continue(outcome) }
 }

@@ -59,13 +59,15 @@ async fn observe(
     let selector = labels::selector(&ReleaseObjects::of(release), &Component::ALL);
     let deployments = list(api, &selector).await?;
     let stateful_sets = list(api, &selector).await?;
+    // The Pods come last. Ready Pods from before a rollout would hide that it has begun.
     let pods: Vec<Pod> = list(api, &selector).await?;
 
     let answers = join_all(pods.iter().map(|pod| request_status(health, pod))).await;
     let answers: BTreeMap<_, _> = answers.into_iter().flatten().collect();
 
-    // A GitOps tool undoes a change whose test fails. Events outlast the change that ends the
-    // evictions, and the pause record must not undo a pause, so the test reads neither.
+    // `evictions` and `pause_record` stay empty, because a GitOps tool rolls back a change whose
+    // test fails. Old Events would fail the very change that ends the evictions, and an incomplete
+    // backup would roll back a pause.
     Ok(Observation { pods, deployments, stateful_sets, answers, ..Observation::default() })
 }
 

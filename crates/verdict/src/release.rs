@@ -70,15 +70,18 @@ impl Observation {
         self.workloads().next().is_some() && self.workloads().all(|it| it.is_paused)
     }
 
-    /// Returns whether [`Self::evictions`] can change the status. Usually, the request can be saved.
+    /// Returns whether [`Self::evictions`] can change the status, so that the caller has to list
+    /// them. Only a new etcd Pod needs Events, because a StatefulSet deletes its evicted Pods.
     pub fn needs_evictions(&self, now: OffsetDateTime) -> bool {
         self.pods_of(Component::Etcd).any(|pod| evictions::is_new(pod, now))
     }
 
     /// Returns whether a pause has stopped etcd-backup, so that [`Self::pause_record`] is final.
     pub fn needs_pause_record(&self) -> bool {
-        // A release that was installed paused has made no write.
-        let has_run = self.deployments.iter().any(|it| it.metadata.generation > Some(1));
+        // If no spec has changed since its creation, the release was installed paused. It has then
+        // made no write that the backup could lack.
+        let has_run =
+            self.deployments.iter().filter_map(|it| it.metadata.generation).any(|generation| generation > 1);
         self.is_paused()
             && has_run
             && self.workloads().any(|it| it.component == Component::EtcdBackup)
@@ -98,6 +101,8 @@ impl Observation {
         problems
     }
 
+    /// Returns a problem unless etcd-backup has confirmed that it stored the last writes before the
+    /// pause. Without a pause record, nothing is known, and nothing is reported.
     fn incomplete_backup(&self) -> Option<Problem> {
         if !self.needs_pause_record() {
             return None;
@@ -106,6 +111,7 @@ impl Observation {
         let record = self.pause_record.as_ref()?;
         let why = match record.data.as_ref().and_then(|data| data.get(PAUSE_RECORD_KEY)) {
             None => "etcd-backup has not confirmed them",
+            // etcd-backup confirms the writes with an empty text.
             Some(failure) if failure.is_empty() => return None,
             Some(failure) => failure.as_str(),
         };
@@ -120,6 +126,8 @@ impl Observation {
         self.pods.iter().filter(move |pod| component_of_pod(pod) == Some(component))
     }
 
+    /// Reads the namespace, the release and the chart from the objects. Without any object, the
+    /// names are empty.
     fn installation(&self) -> Installation {
         let deployments = self.deployments.iter().map(|it| &it.metadata);
         let sets = self.stateful_sets.iter().map(|it| &it.metadata);

@@ -82,7 +82,8 @@ impl Cause {
 }
 
 impl Installation {
-    /// Returns the remedy for the unready instance or workload `name`.
+    /// Returns the remedy for the unready instance or workload `name`. It is empty if the operator
+    /// only has to wait.
     pub(crate) fn remedy(&self, cause: Cause, name: &str, component: Component) -> String {
         let section = component.descriptor().values_key;
         let resources = self.setting(format!("{section}.resources"), "the containers' resources");
@@ -171,13 +172,15 @@ impl Installation {
         format!("set {} to {count}, and apply the values again", self.setting(value, "spec.replicas"))
     }
 
-    /// Returns how to stop the old Pods that fill a quota (`docs/design/settings.md#first-install`).
+    /// Returns a clause to append to a remedy: how to stop the old Pods that fill a quota
+    /// (`docs/design/settings.md#first-install`). Returns `None` unless Pilothouse's own chart has
+    /// installed them, because the command selects by its labels.
     pub(crate) fn free_quota(&self) -> Option<String> {
         let Self::Release { name, is_custom: false, .. } = self else { return None };
         let kubectl = self.kubectl();
         let selector = format!("-l {NAME}={CHART},{INSTANCE}={name}");
-        // The StatefulSet controller does not watch quotas, and waits up to 17 minutes between
-        // attempts.
+        // The StatefulSets need the restart, because their controller does not watch quotas, and
+        // waits up to 17 minutes between attempts.
         Some(format!(
             "; if you have lowered the resources and old Pods still fill the quota, restart all Pods with \
              `{kubectl} delete replicasets --cascade=foreground {selector} && \
@@ -220,13 +223,16 @@ impl Installation {
         )
     }
 
-    /// Points to the log of `instance` if the cause of its fault is open. Adds how to undo a
-    /// rejected change, and points `pilothouse` commands at this control plane.
+    /// Completes the remedy of a problem that `instance` reports, or else the whole control plane:
+    ///
+    /// - A fault without a remedy or without a known cause gets a pointer to the instance's log.
+    /// - `pilothouse` commands get the flags that select this control plane.
+    /// - A rejected change gets the way to undo it.
     pub(crate) fn adapt(&self, problem: &mut Problem, instance: Option<&str>) {
-        let lacks_step =
+        let needs_log =
             problem.effect.is_fault() && (problem.remedy.is_empty() || problem.reason.has_open_cause());
         if let Some(name) = instance
-            && lacks_step
+            && needs_log
         {
             let separator = if problem.remedy.is_empty() { "" } else { "; " };
             problem.remedy = format!("{}{separator}`pilothouse logs {name}` has the details", problem.remedy);
@@ -268,7 +274,8 @@ impl Installation {
         }
     }
 
-    /// Returns the name of a value of the Pilothouse chart, or else the Pod field that the value sets.
+    /// Names a setting for the reader: `value` with the Pilothouse chart, and otherwise `field`,
+    /// which describes the Pod field that the value sets.
     fn setting(&self, value: String, field: &str) -> String {
         if matches!(self, Self::Release { is_custom: false, .. }) { value } else { field.to_owned() }
     }

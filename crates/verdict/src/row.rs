@@ -32,7 +32,8 @@ pub struct ControlPlaneStatus {
 }
 
 impl ControlPlaneStatus {
-    /// Returns whether no instance is ready, and the source of the status knows why.
+    /// Returns whether no instance is ready, and one of [`Self::problems`] already explains the
+    /// outage.
     pub(crate) fn is_stopped(&self) -> bool {
         let is_explained = self.problems.iter().any(|problem| problem.effect == Effect::Unavailable);
         is_explained && !self.instances.iter().any(|instance| instance.ready)
@@ -53,7 +54,8 @@ impl ControlPlaneStatus {
         self.replicas.iter().filter(|(it, _)| *it == component).map(|(_, count)| count).sum()
     }
 
-    /// Returns the sequence number that the admin kubeconfig should have.
+    /// Returns the sequence number that the admin kubeconfig should have: the highest that was
+    /// requested, or that a certificate authority reports.
     pub fn admin_number(&self) -> u64 {
         let authorities = self.of(Component::CertificateAuthority);
         authorities.filter_map(InstanceStatus::admin_number).fold(self.requested.admin_kubeconfig, u64::max)
@@ -69,6 +71,7 @@ impl ControlPlaneStatus {
         self.replicas.iter().any(|(it, _)| *it == component)
     }
 
+    /// Returns the number of ready instances of a component.
     pub(crate) fn ready(&self, component: Component) -> usize {
         self.of(component).filter(|it| it.ready).count()
     }
@@ -229,8 +232,8 @@ impl InstanceStatus {
         self.signals.crashed && (self.is_in(State::Waiting) || self.is_in(State::Starting))
     }
 
-    /// Returns the child's last crash while the next child is starting. Before that, the reason has
-    /// the crash.
+    /// Returns the child's last crash while the next child is starting. At that point,
+    /// [`Self::reason`] describes the start and no longer mentions the crash.
     pub fn unexplained_crash(&self) -> Option<&str> {
         if !self.is_starting_after_crash() {
             return None;
@@ -258,6 +261,7 @@ impl InstanceStatus {
         self.state == RowState::Reported(state)
     }
 
+    /// Returns the number of the admin kubeconfig that the instance reports, if any.
     pub(crate) fn admin_number(&self) -> Option<u64> {
         self.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG).copied()
     }
@@ -298,7 +302,8 @@ impl InstanceStatus {
             ..self
         };
 
-        // Readiness probes check only reads. The observation of an earlier wait is unrelated.
+        // Readiness probes check only reads, so an instance that rejects writes still passes them.
+        // `last_observation` is left from an earlier wait, and does not explain this reason.
         if reported.ready && reported.signals.rejects_writes {
             let reason = "etcd rejects writes".to_owned();
             return Self { ready: false, reason, last_observation: None, ..reported };

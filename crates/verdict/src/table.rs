@@ -22,6 +22,8 @@ const TEXT_WIDTH: usize = 100;
 /// [`MIN_REASON_WIDTH`].
 const TABLE_WIDTH: usize = 120;
 const MIN_REASON_WIDTH: usize = 24;
+/// A `max_length` that cuts nothing.
+const UNCUT: usize = usize::MAX;
 /// The most characters of the first line. That fits a cause with three names of Pods or nodes.
 const HEADLINE_LENGTH: usize = 240;
 
@@ -35,7 +37,8 @@ pub struct Screen {
 }
 
 impl Screen {
-    /// The terminal wraps long lines, and the cursor needs a line too.
+    /// Returns whether the text fits. The terminal wraps long lines, and the cursor needs a line
+    /// too.
     fn fits(self, text: &str) -> bool {
         let heights = text.lines().map(|line| line.chars().count().div_ceil(self.columns.max(1)).max(1));
         heights.sum::<usize>() < self.lines
@@ -59,6 +62,7 @@ pub fn table_for_terminal(
     let width = columns.map_or(TEXT_WIDTH, |columns| columns.clamp(MIN_REASON_WIDTH, TEXT_WIDTH));
 
     let mut instances: Vec<_> = status.instances.iter().collect();
+    // The instances at fault come first.
     instances.sort_by_key(|row| !is_at_fault(row, verdict));
 
     let (steps, mut problems): (Vec<_>, Vec<_>) =
@@ -70,7 +74,7 @@ pub fn table_for_terminal(
         headline(verdict),
         rows(&instances, now, columns),
         notes(status, width) + &progress,
-        paragraphs(&problems, width, usize::MAX),
+        paragraphs(&problems, width, UNCUT),
     ]);
     let Some(screen) = screen else { return text };
 
@@ -170,10 +174,11 @@ fn join_sections(sections: &[String]) -> String {
 
 /// Formats a wrapped paragraph for each problem.
 pub fn problem_list<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> String {
-    paragraphs(&findings.into_iter().collect::<Vec<_>>(), TEXT_WIDTH, usize::MAX)
+    paragraphs(&findings.into_iter().collect::<Vec<_>>(), TEXT_WIDTH, UNCUT)
 }
 
-/// Cuts each heading and message to `max_length` characters.
+/// Formats a paragraph for each finding, wrapped at `width`. Cuts each heading and message to
+/// `max_length` characters.
 fn paragraphs(findings: &[&Finding], width: usize, max_length: usize) -> String {
     let mut texts = Vec::new();
     for (index, Finding { problem, instances }) in findings.iter().copied().enumerate() {
@@ -194,10 +199,12 @@ fn paragraphs(findings: &[&Finding], width: usize, max_length: usize) -> String 
     texts.join("\n")
 }
 
-/// Keeps each command in backticks on one line. A line break could separate a deletion from its check.
+/// Wraps a remedy, but keeps each command in backticks on one line. If a command first checks and
+/// then deletes, a line break could let the reader copy the deletion without its check.
 fn advice(text: &str, width: usize) -> String {
-    // A private-use character.
+    // A private-use character, which stands in for spaces during the wrapping.
     const UNBREAKABLE_SPACE: &str = "\u{e000}";
+    // The parts between backticks alternate between prose and commands.
     let spaces = [" ", UNBREAKABLE_SPACE].into_iter().cycle();
     let parts: Vec<_> = text.split('`').zip(spaces).map(|(part, space)| part.replace(' ', space)).collect();
     wrapped(&parts.join("`"), "  ", width).replace(UNBREAKABLE_SPACE, " ")
@@ -207,17 +214,9 @@ fn headline(verdict: &Verdict) -> String {
     let line = match (verdict.cause(), verdict.health) {
         (Some(cause), Health::Paused) => format!("Paused: {cause}"),
         (Some(cause @ Finding { problem, .. }), health) => {
-            // cluster-bootstrap reports problems of the hosted cluster, so its name would mislead.
-            let needs_name = matches!(
-                problem.reason,
-                Reason::InstanceNotReady
-                    | Reason::RollingOut
-                    | Reason::EtcdDataDeleted
-                    | Reason::APIServerOverloaded
-            );
             let line = format!("{health} ({}): {}", problem.reason, problem.message);
             match cause.subject() {
-                Some(subject) if needs_name => format!("{line} ({subject})"),
+                Some(subject) if is_about_its_instance(problem.reason) => format!("{line} ({subject})"),
                 _ => line,
             }
         }
@@ -227,6 +226,17 @@ fn headline(verdict: &Verdict) -> String {
     cut(&one_line(&line), HEADLINE_LENGTH) + "\n"
 }
 
+/// Returns whether the headline should name the instance that has a problem. For other reasons the name
+/// could mislead: cluster-bootstrap, for example, reports problems of the hosted cluster.
+fn is_about_its_instance(reason: Reason) -> bool {
+    matches!(
+        reason,
+        Reason::InstanceNotReady | Reason::RollingOut | Reason::EtcdDataDeleted | Reason::APIServerOverloaded
+    )
+}
+
+/// Formats the instances as a table. `columns` is the width of the terminal, if there is one. A table
+/// that is too wide for it loses [`OPTIONAL`] columns.
 fn rows(instances: &[&InstanceStatus], now: OffsetDateTime, columns: Option<usize>) -> String {
     if instances.is_empty() {
         return String::new();

@@ -100,13 +100,7 @@ impl Verdict {
         }
 
         let causes = Causes::new(status, &all, now);
-        let attributed = all.iter().map(|(problem, instance)| match causes.of(problem, *instance) {
-            // The cause takes over the consequences, so neither a condition nor `wait` changes.
-            Some(cause) => {
-                (Problem { effect: problem.effect, on_wait: problem.on_wait, ..cause.clone() }, None)
-            }
-            None => (problem.clone(), *instance),
-        });
+        let attributed = all.iter().map(|located| replaced_by_cause(located, &causes));
         Self::from_problems(status, attributed.collect())
     }
 
@@ -134,6 +128,7 @@ impl Verdict {
 
     /// Returns the problem that decides [`Self::health`].
     pub fn cause(&self) -> Option<&Finding> {
+        // A paused control plane that is degraded also has the problem `Paused`, which comes first.
         let decides = |it: &&Finding| it.problem.reason != Reason::Paused || self.health == Health::Paused;
         self.problems.iter().find(decides).filter(|it| it.problem.effect != Effect::Notice)
     }
@@ -150,6 +145,11 @@ impl Verdict {
     pub fn outstanding(&self, with_rotations: bool) -> impl Iterator<Item = &Finding> {
         let awaited = self.problems.iter().filter(|it| it.problem.on_wait != OnWait::Report);
         awaited.filter(move |it| with_rotations || it.problem.reason != Reason::RotationInProgress)
+    }
+
+    /// Returns whether nothing but rotations is outstanding.
+    pub(crate) fn is_complete_except_rotations(&self) -> bool {
+        self.outstanding(false).next().is_none()
     }
 }
 
@@ -217,8 +217,23 @@ impl fmt::Display for Finding {
     }
 }
 
+/// Returns the cause of a problem in its place, or the problem itself if it follows from no other. The
+/// cause takes over `effect` and `on_wait`, so that no condition and no result of `wait` changes.
+fn replaced_by_cause<'a>(located: &Located<'a>, causes: &Causes<'a>) -> Located<'a> {
+    let (problem, instance) = located;
+    match causes.of(problem, *instance) {
+        Some(cause) => (Problem { effect: problem.effect, on_wait: problem.on_wait, ..cause.clone() }, None),
+        None => (problem.clone(), *instance),
+    }
+}
+
+/// Locates a problem that belongs to no instance.
+fn in_control_plane<'a>(problem: Problem) -> Located<'a> {
+    (problem, None)
+}
+
 fn all_problems(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Located<'_>> {
-    let mut all: Vec<_> = problems::of_control_plane(status, now).into_iter().map(|it| (it, None)).collect();
+    let mut all: Vec<_> = problems::of_control_plane(status, now).into_iter().map(in_control_plane).collect();
     // One remedy is enough for a control plane that was stopped.
     if status.is_stopped() || status.is_paused() {
         return all;
@@ -227,10 +242,10 @@ fn all_problems(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Located
     let mut of_instances = Vec::new();
     for instance in &status.instances {
         let problems = problems::of_instance(instance, status, now);
-        of_instances.extend(problems.into_iter().map(|it| (it, Some(instance))));
+        of_instances.extend(problems.into_iter().map(|problem| (problem, Some(instance))));
     }
 
-    all.extend(outage::find(status, &of_instances).map(|it| (it, None)));
+    all.extend(outage::find(status, &of_instances).map(in_control_plane));
     all.extend(of_instances);
     all
 }
@@ -244,14 +259,20 @@ fn merged(sorted: Vec<Finding>) -> Vec<Finding> {
             Some(known) => {
                 instances.retain(|it| !known.instances.contains(it));
                 known.instances.extend(instances);
-                if problem.on_wait == OnWait::Fail || known.problem.on_wait == OnWait::Report {
-                    known.problem.on_wait = problem.on_wait;
-                }
+                known.problem.on_wait = stricter(known.problem.on_wait, problem.on_wait);
             }
             None => findings.push(Finding { problem, instances }),
         }
     }
     findings
+}
+
+fn stricter(one: OnWait, other: OnWait) -> OnWait {
+    match (one, other) {
+        (OnWait::Fail, _) | (_, OnWait::Fail) => OnWait::Fail,
+        (OnWait::Wait, _) | (_, OnWait::Wait) => OnWait::Wait,
+        (OnWait::Report, OnWait::Report) => OnWait::Report,
+    }
 }
 
 #[cfg(test)]

@@ -31,7 +31,8 @@ impl Download {
         async move || reader.next().await
     }
 
-    /// Returns the source of the encoded changes. Each chunk has only whole changes.
+    /// Returns the source of the encoded changes. Each chunk has only whole changes. The last chunk
+    /// adds the key of [`Self::ancestor`].
     pub(crate) fn changes(&self) -> impl AsyncFnMut() -> Result<Option<Bytes>, StoreError> {
         let mut fold = self.store.fold(&self.plan, &self.data_identity);
         let mut ancestor = Some(vec![self.ancestor()]);
@@ -66,6 +67,7 @@ impl Download {
     }
 }
 
+/// Converts changes from the log to the format of the staging directory.
 fn encode(changes: Vec<crate::store::Change>) -> Bytes {
     let staged = |change: crate::store::Change| {
         // A lease that had expired when it was logged has no positive TTL.
@@ -77,6 +79,7 @@ fn encode(changes: Vec<crate::store::Change>) -> Bytes {
 
 /// Writes a file on another thread.
 struct FileWriter {
+    /// Carries the chunks, and then `None` to confirm that the file is complete.
     sender: mpsc::Sender<Option<Bytes>>,
     thread: JoinHandle<Result<u64, FileError>>,
 }
@@ -104,6 +107,7 @@ impl FileWriter {
     /// Waits for the thread, so that another attempt can follow. The file appears only if `is_complete`.
     async fn close(self, is_complete: bool) -> Result<(), FileError> {
         if is_complete {
+            // The send fails only if the thread has failed, and its error is returned below.
             let _has_failed = self.sender.send(None).await;
         }
         drop(self.sender);
@@ -114,6 +118,7 @@ impl FileWriter {
 /// Reads chunks until `None` arrives. A sender that disappears earlier is an error.
 struct ChunkReader {
     chunks: mpsc::Receiver<Option<Bytes>>,
+    /// The unread rest of the last chunk, or `None` at the end of the file.
     current: Option<Bytes>,
 }
 

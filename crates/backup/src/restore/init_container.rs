@@ -73,10 +73,10 @@ impl RestoreCommand {
     /// Returns once the backup is staged or no restore is needed. Fails only outside a Pod.
     pub async fn execute(self) -> Result<(), ManagementError> {
         let objects = ReleaseObjects::of(&self.release);
-        // A member with data must be able to start while the management API is down.
-        if self.pod_name != objects.etcd_member(0)
-            || self.data_directory.join(restore::MEMBER_DATABASE).exists()
-        {
+        // Checked before any request, so that a member with data can start while the management API
+        // is down.
+        let is_first_member = self.pod_name == objects.etcd_member(0);
+        if !is_first_member || self.data_directory.join(restore::MEMBER_DATABASE).exists() {
             tracing::info!("this member has data or joins another member; nothing to restore");
             return Ok(());
         }
@@ -93,6 +93,7 @@ impl RestoreCommand {
         Ok(())
     }
 
+    /// Stages the backup and passes on its keys, unless the cluster exists or that is already done.
     async fn attempt(&self, api: &ManagementApi, objects: &ReleaseObjects) -> Result<(), AttemptError> {
         if find::<ConfigMap>(api, &objects.cluster_record()).await?.is_some() {
             tracing::info!("the etcd cluster already exists; nothing to restore");
@@ -100,6 +101,7 @@ impl RestoreCommand {
         }
         check_for_foreign_data(&self.data_directory).map_err(AttemptError::Foreign)?;
 
+        // A missing ConfigMap counts as empty here. `report` fails for it later.
         let earlier = find::<ConfigMap>(api, &objects.restore()).await?.unwrap_or_default();
         if self.is_staged(earlier) {
             tracing::info!("the backup is already staged");
@@ -107,6 +109,7 @@ impl RestoreCommand {
         }
 
         let mut planned = Restore::plan(&self.source).await?;
+        // This control plane's name in the store.
         let name = format!("{}.{}", api.namespace(), self.release);
         planned.check_destination(&name, self.backup.as_ref(), &self.accepted).await?;
 
@@ -127,7 +130,8 @@ impl RestoreCommand {
             && Staging::on_volume(&self.data_directory).snapshot().exists()
     }
 
-    /// Replaces the content of the restore ConfigMap.
+    /// Replaces the content of the restore ConfigMap. `keys` is empty until the data is staged,
+    /// because the certificate authority starts from them.
     async fn report(
         &self,
         api: &ManagementApi,

@@ -29,6 +29,11 @@ impl<'a> Summary<'a> {
             admin_kubeconfig: timeline.admin_kubeconfig(),
         }
     }
+
+    /// Whether the timeline was still written after `time`. False for a timeline without data.
+    fn was_active_after(&self, time: OffsetDateTime) -> bool {
+        self.last_active.is_some_and(|last| last > time)
+    }
 }
 
 /// How a later timeline relates to the restored one.
@@ -52,19 +57,23 @@ pub(super) struct Decision {
 /// Decides for a restore of `restored` into the control plane `name`. `timelines` are those of the
 /// source's store and of that control plane's own store, and include `restored`.
 pub(super) fn decide(restored: Summary<'_>, name: &str, timelines: &[Summary<'_>]) -> Decision {
+    // Only timelines with one of the two names and with the same data key count. Another data key
+    // means another cluster, even under the same name.
     let mut related: Vec<_> = timelines.iter().enumerate().collect();
     related.retain(|(_, it)| it.cluster == name || it.cluster == restored.cluster);
     related.retain(|(_, it)| it.key_index == restored.key_index);
+
+    // Revocations count from all of them, and rotations only from the later ones.
     let admin_kubeconfig =
         related.iter().map(|(_, it)| it.admin_kubeconfig).fold(restored.admin_kubeconfig, u64::max);
 
     related.retain(|(_, it)| it.created >= restored.created);
     related.sort_by_key(|(_, it)| it.created);
 
-    // The oldest one is the restored timeline itself.
+    // Position 0 is the restored timeline itself, so it is always skipped.
     let first = related.len().saturating_sub(MAX_LATER_TIMELINES).max(1);
     let later = related.iter().enumerate().skip(first).map(|(position, (index, timeline))| {
-        let overlaps = related[..position].iter().any(|(_, it)| it.last_active > Some(timeline.created));
+        let overlaps = related[..position].iter().any(|(_, it)| it.was_active_after(timeline.created));
         (*index, if overlaps { Relation::Concurrent } else { Relation::Successor })
     });
     Decision { admin_kubeconfig, later: later.collect() }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use base_wait::Backoff;
 use futures_util::TryStreamExt as _;
 
+use crate::service::clock::Reading;
 use crate::service::environment::Member;
 use crate::service::error::Error;
 use crate::service::schedule::base_is_due;
@@ -25,6 +26,18 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a transfer checks whether it is in the way of a defragmentation.
 const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// What is known about a snapshot after its transfer.
+struct Transferred {
+    etcd_version: String,
+    /// The highest revision that the snapshot can have.
+    point: Point,
+    /// The time just before that revision was read.
+    before: Reading,
+    /// The time just after it was read.
+    after: Reading,
+}
+
+/// Takes each base that is due, while a watch continues the log.
 pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallible {
     let interval = service.settings.base_interval;
     let mut backoff = Backoff::new(Duration::from_secs(1), LONGEST_RETRY);
@@ -44,13 +57,14 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
     }
 }
 
-/// Why a base should be taken now.
+/// Why a base should be taken now, or `None` if it should not.
 fn why_due(service: &Service, session: &Session) -> Option<&'static str> {
     let now = service.time().time;
     let timeline = session.timeline.borrow();
 
-    // A base is useless without its keys.
+    // A base is useless without its keys, so none is due until a key bundle is stored.
     timeline.newest_bundle()?;
+
     base_is_due(&timeline, session.log.borrow().passed(), signed(service.settings.base_interval), now)
 }
 
@@ -89,7 +103,7 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
     tracing::info!(reason, revision = name.start, "taking a base");
 
     let transfer = async {
-        let (version, mut chunks) = member.snapshot().await?;
+        let (etcd_version, mut chunks) = member.snapshot().await?;
         let mut chunk = chunks.try_next().await?;
 
         // The first chunk fixes the snapshot, so it has at most this revision.
@@ -104,12 +118,13 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
 
         while let Some(bytes) = chunk {
             writer.write(&bytes).await?;
+            // Compressing a large snapshot must not starve the other tasks on this thread.
             tokio::task::yield_now().await;
             chunk = chunks.try_next().await?;
         }
-        Ok::<_, Error>((version, before, point, after))
+        Ok::<_, Error>(Transferred { etcd_version, point, before, after })
     };
-    let (version, before, point, after) = tokio::select! {
+    let Transferred { etcd_version, point, before, after } = tokio::select! {
         result = Box::pin(transfer) => result?,
         error = until_snapshot_must_close(&*member) => return Err(error),
     };
@@ -119,7 +134,9 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
         current_at: whole_milliseconds(before.earliest),
         key_bundle: session.timeline.borrow().bundle_at(point.revision).map(BundleName::path),
     };
-    let base = writer.finish(point, &version, context).await.inspect_err(|error| {
+    let base = writer.finish(point, &etcd_version, context).await.inspect_err(|error| {
+        // Remembered for `take_due_base`, which delays the next upload while this one is
+        // unreadable.
         if error.failed_read().is_some() {
             session.change_timeline(|timeline| timeline.unfinished.push(name));
         }

@@ -21,7 +21,9 @@ const SETTLING_TIME: Duration = Duration::minutes(10);
 pub(crate) struct Reading {
     /// The best estimate.
     pub(crate) time: OffsetDateTime,
+    /// The earliest time that any of the clocks allows.
     pub(crate) earliest: OffsetDateTime,
+    /// The latest time that any of the clocks allows.
     pub(crate) latest: OffsetDateTime,
 }
 
@@ -50,6 +52,7 @@ pub(crate) struct Clock {
     store: Option<Origins>,
     /// The origin on which the clocks last agreed, or else a lower bound from the stored backup.
     origin: Option<OffsetDateTime>,
+    /// When the clocks last agreed. `None` until they have.
     agreed_at: Option<Moment>,
 }
 
@@ -78,12 +81,13 @@ impl Clock {
             possible.include(before_step);
         }
 
-        // The node's clock alone is no agreement.
+        // Agreement needs a response from the store. Before that, the node's clock is unconfirmed.
         if possible.low == possible.high && self.store.is_some() {
             self.origin = Some(node_origin);
             self.agreed_at = Some(now);
         }
 
+        // The estimate continues from the last trusted origin, as far as the clocks allow.
         let estimate = self.origin.map_or(possible.low, |origin| possible.nearest_to(origin));
         Reading { time: estimate + now, earliest: possible.low + now, latest: possible.high + now }
     }

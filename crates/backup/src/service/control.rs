@@ -59,6 +59,12 @@ pub struct Response {
     pub text: String,
 }
 
+impl Response {
+    fn succeeded(text: String) -> Self {
+        Self { success: true, text }
+    }
+}
+
 /// The service did not respond.
 #[derive(Debug, thiserror::Error)]
 #[error("no response from etcd-backup at {}; check `pilothouse status`", path.display())]
@@ -111,19 +117,21 @@ async fn respond(service: &Service, request: Request) -> Response {
         Request::Create => service.in_session(create).await,
         Request::Flush => flush(service).await,
     };
-    let (text, success) = result.unwrap_or_else(|error| (base_telemetry::error_chain(&error) + "\n", false));
-    Response { success, text }
+    result
+        .unwrap_or_else(|error| Response { success: false, text: base_telemetry::error_chain(&error) + "\n" })
 }
 
-async fn verify_timeline(service: &Service, session: &Session) -> Result<(String, bool), Error> {
-    let (mut report, is_intact) = verify::verify_all(service, session).await?;
+async fn verify_timeline(service: &Service, session: &Session) -> Result<Response, Error> {
+    let verify::Report { mut text, is_intact } = verify::verify_all(service, session).await?;
+
+    // This only adds a warning, so a failed check does not fail the verification.
     if let Ok(Some(newer)) = newer_timeline::check(service, session).await {
-        report = format!("{report}Warning: {}.\n", Error::NewerTimeline(newer));
+        text = format!("{text}Warning: {}.\n", Error::NewerTimeline(newer));
     }
-    Ok((report, is_intact))
+    Ok(Response { success: is_intact, text })
 }
 
-async fn flush(service: &Service) -> Result<(String, bool), Error> {
+async fn flush(service: &Service) -> Result<Response, Error> {
     let StoredState { timeline, revision } = store_last_write(service, LOG_TIMEOUT).await?;
 
     // The target of a move would reject these values, and the source would already be stopped.
@@ -131,21 +139,23 @@ async fn flush(service: &Service) -> Result<(String, bool), Error> {
         return Err(Error::NewerTimeline(newer));
     }
 
-    Ok((format!("restore:\n  cluster: {timeline:?}\n  revision: {revision}\n"), true))
+    Ok(Response::succeeded(format!("restore:\n  cluster: {timeline:?}\n  revision: {revision}\n")))
 }
 
-async fn list(service: &Service, json: bool) -> Result<(String, bool), Error> {
-    Ok((service.store()?.describe(json).await?, true))
+async fn list(service: &Service, json: bool) -> Result<Response, Error> {
+    Ok(Response::succeeded(service.store()?.describe(json).await?))
 }
 
-async fn create(service: &Service, session: &Session) -> Result<(String, bool), Error> {
-    // A base is useless without its keys.
+async fn create(service: &Service, session: &Session) -> Result<Response, Error> {
+    // A base is useless without its keys, so the key bundles are checked and repaired first.
     verify::Verifier::new(service, session)?.refresh(|_, _| ()).await?;
     let base = Box::pin(bases::take_base(service, session, "requested")).await?;
 
+    // The base can be restored once the stored log reaches it.
     let mut timeline = session.timeline.subscribe();
     let restorable = timeline.wait_for(|timeline| timeline.reach(&base).is_some());
     drop(tokio::time::timeout(LOG_TIMEOUT, restorable).await.map_err(|_| Error::LogBehind(LOG_TIMEOUT))?);
 
-    Ok((format!("Stored and verified a base at {} in {}.\n", base.manifest.point, session.id), true))
+    let text = format!("Stored and verified a base at {} in {}.\n", base.manifest.point, session.id);
+    Ok(Response::succeeded(text))
 }

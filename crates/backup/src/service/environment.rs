@@ -29,9 +29,9 @@ pub(crate) trait Environment {
     async fn backup_keys(&self) -> Result<BackupKeys, Error>;
     /// Lets the next request reach another replica of the certificate-authority.
     fn reconnect_authority(&self);
-    /// The retention in the settings record, which only consent shortens. `None` while it cannot be read.
-    async fn recorded_retention(&self) -> Option<Duration> {
-        Some(Duration::ZERO)
+    /// Reads the retention in the settings record.
+    async fn recorded_retention(&self) -> RecordedRetention {
+        RecordedRetention::NoRecord
     }
     /// Returns when a shutdown may store the last changes. In a pause, the API servers stop first.
     /// The result says whether they have stopped, so that no write can follow.
@@ -40,6 +40,17 @@ pub(crate) trait Environment {
     }
     /// Stores why the backup lacks the last write before a pause. `None` confirms that it has that write.
     async fn record_pause(&self, _failure: Option<String>) {}
+}
+
+/// What the settings record says about the retention, which only the operator's consent shortens.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum RecordedRetention {
+    /// This control plane is configured without a settings record.
+    NoRecord,
+    /// Backups must be kept for this long, even if `backup.retention` is shorter.
+    AtLeast(Duration),
+    /// The record is missing or cannot be read, so nothing may expire.
+    Unknown,
 }
 
 /// A connection to one etcd member.

@@ -52,6 +52,7 @@ impl Connection {
         members: &ReplicaService,
         files: &TlsFiles,
     ) -> Result<Self, Error> {
+        // The members' certificates are checked against the host name of the Service.
         let name =
             endpoint.trim_start_matches("https://").rsplit_once(':').map_or(endpoint, |(host, _)| host);
         let addresses = members.resolve().await.map_err(|error| Error::Etcd {
@@ -68,21 +69,13 @@ impl Connection {
     }
 
     async fn open(client: MemberClient) -> Result<Self, Error> {
-        let member = Self { client, id: 0, cluster_id: 0, revision: 0 };
-        let header = member.read().await?;
+        let header = read_header(&client).await?;
         Ok(Self {
+            client,
             id: header.member_id(),
             cluster_id: header.cluster_id(),
             revision: header.revision(),
-            ..member
         })
-    }
-
-    async fn read(&self) -> Result<ResponseHeader, Error> {
-        let mut client = self.client.inner().kv_client();
-        let options = GetOptions::new().with_count_only();
-        let mut response = self.request("read from etcd", client.get("health", Some(options))).await?;
-        response.take_header().ok_or_else(|| self.error("read from etcd", "the response has no header"))
     }
 
     async fn request<T>(
@@ -92,6 +85,19 @@ impl Connection {
     ) -> Result<T, Error> {
         Ok(self.client.request(REQUEST_TIMEOUT, action, response).await?)
     }
+}
+
+/// Makes a linearizable read, which needs a quorum, and returns its header. The key does not matter.
+async fn read_header(client: &MemberClient) -> Result<ResponseHeader, Error> {
+    const ACTION: &str = "read from etcd";
+    let mut kv = client.inner().kv_client();
+    let options = GetOptions::new().with_count_only();
+    let mut response = client.request(REQUEST_TIMEOUT, ACTION, kv.get("health", Some(options))).await?;
+    response.take_header().ok_or_else(|| member_error(client, ACTION, "the response has no header"))
+}
+
+fn member_error(client: &MemberClient, action: &'static str, reason: &str) -> Error {
+    Error::Etcd { action, endpoint: client.endpoint().to_owned(), reason: reason.to_owned() }
 }
 
 #[async_trait(?Send)]
@@ -106,7 +112,7 @@ impl Member for Connection {
 
     /// Fails if a Service has moved the connection to another member.
     async fn current_revision(&self) -> Result<i64, Error> {
-        let header = self.read().await?;
+        let header = read_header(&self.client).await?;
         if (header.member_id(), header.cluster_id()) == (self.id, self.cluster_id) {
             Ok(header.revision())
         } else {
@@ -164,6 +170,7 @@ impl Member for Connection {
             // The status needs no quorum, but a running defragmentation blocks it.
             Err(error @ EtcdError::Timeout { .. }) => Err(error.into()),
             Ok(status) if status.has_errors => {
+                // Only a confirmed alarm stops a snapshot, so a failed request counts as no alarm.
                 let alarms = self.client.alarms(REQUEST_TIMEOUT).await.unwrap_or_default();
                 if alarms.no_space.contains(&URGENT_DEFRAGMENTATION) {
                     Err(Error::DefragmentationFirst)
@@ -177,7 +184,7 @@ impl Member for Connection {
     }
 
     fn error(&self, action: &'static str, reason: &str) -> Error {
-        Error::Etcd { action, endpoint: self.client.endpoint().to_owned(), reason: reason.to_owned() }
+        member_error(&self.client, action, reason)
     }
 }
 
@@ -194,6 +201,8 @@ struct Watch<'a> {
 }
 
 impl Watch<'_> {
+    /// Returns the complete revisions of the next response, or `None` if the member closed the
+    /// watch.
     async fn next(&mut self) -> Result<Option<Watched>, Error> {
         let member = self.member;
         let response = member.client.request(Duration::MAX, "watch etcd", self.stream.message()).await?;
@@ -206,7 +215,8 @@ impl Watch<'_> {
         }
 
         let mut transactions = Vec::from_iter(self.incomplete.take());
-        // The header has etcd's newest revision, not the one that the watch has reached.
+        // Revisions come from the events. The header has etcd's newest revision, not the one that
+        // the watch has reached.
         for event in response.events() {
             let pair = event.kv().ok_or_else(|| member.error("watch etcd", "an event has no key"))?;
             let revision = pair.mod_revision();
@@ -225,7 +235,8 @@ impl Watch<'_> {
     }
 }
 
-/// Returns whether a change only renews a Lease or affects an Event. In case of doubt, it is stored sooner.
+/// Returns whether a change only renews a Lease or affects an Event. False while the key space is
+/// unknown, which only stores the change sooner.
 ///
 /// A watch can begin before the API servers have written anything. `keys` is therefore looked up at the
 /// first change that is transient under some prefix.
@@ -246,6 +257,7 @@ async fn change(
     leases: &mut HashMap<i64, i64>,
 ) -> Result<Change, Error> {
     let id = pair.lease();
+    // The ID 0 means that the key has no lease.
     if id != 0 && !leases.contains_key(&id) {
         let mut client = member.client.inner().lease_client();
         let granted = member.request("look up a lease", client.time_to_live(id, None)).await?.granted_ttl();

@@ -63,6 +63,7 @@ async fn check_restorable(service: &Service, stored: &StoredState) -> Result<(),
     Ok(())
 }
 
+/// Waits until the session's timeline can restore the revision that etcd has now.
 async fn upload_current(service: &Service, session: &Session) -> Result<StoredState, Error> {
     // The read is linearizable, so the revision covers every acknowledged write.
     let revision = session.connect(&*service.environment).await?.revision();
@@ -76,6 +77,7 @@ async fn upload_current(service: &Service, session: &Session) -> Result<StoredSt
     Ok(StoredState { timeline: session.id.clone(), revision })
 }
 
+/// Resolves once the backup has failed without interruption for [`FAILURE_TIMEOUT`].
 async fn until_failing(service: &Service) {
     let mut last_working = Instant::now();
     while last_working.elapsed() < FAILURE_TIMEOUT {

@@ -23,7 +23,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// holds the changes for another 5 to 10 minutes.
 const MAX_BACKLOG: usize = 16 << 20;
 
-/// Returns when etcd no longer has the history of the session's timeline.
+/// Fills the log, and reconnects after failures. Returns when etcd no longer has the history of the
+/// session's timeline.
 pub(crate) async fn follow(service: &Service, session: &Session) {
     let mut backoff = base_wait::Pace::DEFAULT.backoff();
     loop {
@@ -47,7 +48,7 @@ pub(crate) async fn follow(service: &Service, session: &Session) {
     }
 }
 
-/// Returns `Ok` if the backlog is full.
+/// Connects to one member and follows it. Returns `Ok` when the backlog is full.
 async fn follow_member(service: &Service, session: &Session) -> Result<(), Error> {
     let connected = service.now();
     let member = session.connect(&*service.environment).await?;
@@ -60,6 +61,14 @@ async fn follow_member(service: &Service, session: &Session) -> Result<(), Error
     }
 }
 
+/// Why a watch has ended without an error.
+enum WatchEnd {
+    /// etcd lacks the next revision. This is the oldest one that it can deliver.
+    Compacted(i64),
+    BacklogFull,
+}
+
+/// Follows one member, through one or more watches.
 struct Follower<'a> {
     service: &'a Service,
     session: &'a Session,
@@ -74,19 +83,24 @@ impl Follower<'_> {
     /// history.
     async fn follow(&self) -> Result<(), Error> {
         // Assume that nothing is compacted until a watch reports otherwise.
-        let mut oldest_available = Some(0);
-        while let Some(oldest) = oldest_available {
-            let start = self.session.log.borrow().witness().start(oldest);
+        let mut oldest_available = 0;
+        loop {
+            let start = self.session.log.borrow().witness().start(oldest_available);
             self.position.set(match start {
                 Some(start) => start - 1,
+                // etcd has nothing left with which a watch could confirm the history.
                 None => self.restart_log().await?,
             });
-            oldest_available = self.watch().await?;
+
+            match self.watch().await? {
+                WatchEnd::Compacted(oldest) => oldest_available = oldest,
+                WatchEnd::BacklogFull => return Ok(()),
+            }
         }
-        Ok(())
     }
 
-    /// Leaves a gap, so that no restore combines earlier objects with later ones.
+    /// Continues the log at etcd's current revision, and returns that revision. This leaves a gap,
+    /// so that no restore combines earlier objects with later ones.
     async fn restart_log(&self) -> Result<i64, Error> {
         let to = self.member.current_revision().await?;
         match self.session.log.borrow().received() {
@@ -109,6 +123,8 @@ impl Follower<'_> {
         Ok(to)
     }
 
+    /// Reads etcd's revision regularly, which tells the log how complete it is. Returns only with
+    /// an error: if a read fails, or the watch has stalled.
     async fn compare_with_reads(&self) -> Result<(), Error> {
         let mut last_position = 0;
         let mut last_progress = Instant::now();
@@ -171,13 +187,13 @@ impl Follower<'_> {
         log.watch().is_some() && log.witness().start(self.position.get()).is_none()
     }
 
-    /// Returns etcd's oldest revision if it lacks the next one, or `None` if the backlog is full.
-    async fn watch(&self) -> Result<Option<i64>, Error> {
+    /// Opens a watch after `position`, and passes its revisions to the log.
+    async fn watch(&self) -> Result<WatchEnd, Error> {
         let mut responses = self.member.watch(self.position.get() + 1).await?;
         while let Some(response) = responses.try_next().await? {
             let transactions = match response {
                 Watched::Transactions(transactions) => transactions,
-                Watched::Compacted(oldest) => return Ok(Some(oldest)),
+                Watched::Compacted(oldest) => return Ok(WatchEnd::Compacted(oldest)),
             };
             self.service.succeeded(Task::Watch);
 
@@ -185,13 +201,13 @@ impl Follower<'_> {
                 // A skipped revision is handled like a compaction, because the log must be consecutive.
                 let previous = self.position.replace(transaction.revision);
                 if transaction.revision != previous + 1 {
-                    return Ok(Some(transaction.revision));
+                    return Ok(WatchEnd::Compacted(transaction.revision));
                 }
                 self.session.change_log(|log| self.receive(log, transaction))?;
             }
 
             if self.session.log.borrow().backlog() >= MAX_BACKLOG {
-                return Ok(None);
+                return Ok(WatchEnd::BacklogFull);
             }
             // A long catch-up must not starve the uploads and the health endpoints.
             tokio::task::yield_now().await;
@@ -203,7 +219,8 @@ impl Follower<'_> {
     /// confirmed once it has repeated the log's last revision.
     fn receive(&self, log: &mut Log, transaction: Transaction) -> Result<(), Error> {
         let Transaction { revision: number, changes, is_urgent } = transaction;
-        if Some(number) > log.received() {
+        let is_new = log.received().is_none_or(|last| number > last);
+        if is_new {
             let now = self.service.time();
             let not_before = self.service.earliest_time_at(log.complete_at());
             let revision = Revision { number, time: now.time, not_before, not_after: now.latest, changes };

@@ -110,7 +110,8 @@ pub(crate) async fn respond(service: &Service, channel: &mut Channel) -> Result<
     }
 }
 
-/// Only reads the store and needs no session, so it also works while the backup fails.
+/// Selects the state to restore, and returns its download and its encrypted key bundle. This only
+/// reads the store and needs no session, so it also works while the backup fails.
 async fn plan(
     service: &Service,
     timeline: Option<String>,
@@ -121,6 +122,7 @@ async fn plan(
     let catalog = store.catalog().await?;
     let plan = match &timeline {
         Some(name) if name != cluster => catalog.plan(Some(name), target)?,
+        // The cluster's name alone could select the timeline of a rehearsal.
         _ => catalog.plan_own(cluster, service.owner, target)?,
     };
 

@@ -33,6 +33,7 @@ const PROMPT_BUNDLES_PER_DAY: usize = 24;
 
 /// A bundle that was uploaded, but could not be read back.
 struct Unread {
+    /// The ID of the bundle.
     id: String,
     path: String,
     since: Instant,
@@ -60,6 +61,7 @@ pub(crate) async fn flush(service: &Service) {
         tokio::time::sleep(FLUSH_INTERVAL).await;
     }
 
+    // Without a session, no task could respond to the request below.
     if service.session.borrow().is_none() {
         return;
     }
@@ -72,6 +74,7 @@ pub(crate) async fn flush(service: &Service) {
     }
 }
 
+/// Waits until [`Service::bundle_requested`] has the value `wanted`.
 async fn until_requested_is(service: &Service, wanted: bool) {
     let mut requested = service.bundle_requested.subscribe();
     // The wait cannot fail, because `service` holds the sender.
@@ -94,6 +97,8 @@ pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infal
             service.bundle_requested.send_replace(false);
         }
 
+        // Waits for a reason to fetch again: a due poll, other generations, a lost bundle or a
+        // flush.
         let next_poll = Instant::now() + POLL_INTERVAL;
         while Instant::now() < next_poll
             && read_published(service) == seen
@@ -144,7 +149,9 @@ async fn store_bundle(
 /// Rejects keys that must not be added to the timeline.
 fn check_keys(service: &Service, keys: &BackupKeys, published: &BTreeMap<String, u64>) -> Result<(), Error> {
     // A restore takes CAs and revocations from the newest bundle, so an older one must not follow it.
-    if published.iter().any(|(set, known)| keys.generations.get(set).is_some_and(|offered| offered < known)) {
+    let is_outdated =
+        published.iter().any(|(set, known)| keys.generations.get(set).is_some_and(|offered| offered < known));
+    if is_outdated {
         service.environment.reconnect_authority();
         return Err(Error::InvalidKeys("keys that are older than the published ones"));
     }
@@ -174,6 +181,7 @@ async fn upload_bundle(
 
     let bundle = decode_bundle(keys).ok_or(Error::InvalidKeys("a malformed key bundle"))?;
     let revision = session.connect(&*service.environment).await?.revision();
+    // The numbers begin at 1, which revokes nothing.
     let admin_kubeconfig =
         keys.generations.get(PublishedGenerations::ADMIN_KUBECONFIG).map_or(1, |it| *it.max(&1));
     let name = session.timeline.borrow().place_bundle(BundleName {

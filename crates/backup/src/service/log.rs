@@ -34,7 +34,7 @@ pub(crate) struct Log {
     received: Option<i64>,
     /// Fingerprints of the last revisions, which a new watch must repeat to continue this log.
     witness: Witness,
-    /// The last revision that was stored or skipped. The store must be able to restore it.
+    /// The last revision that was stored or skipped, or 0. The store must be able to restore it.
     passed: i64,
     /// Whether a watch is open that is known to continue this log.
     is_following: bool,
@@ -43,6 +43,7 @@ pub(crate) struct Log {
     /// Revisions up to this one are stored without a delay.
     flush_to: i64,
     open: SegmentBuilder,
+    /// `None` while the open segment is empty.
     open_oldest: Option<Oldest>,
     sealed: VecDeque<(SealedSegment, Oldest)>,
     /// Every change before this moment has been received.
@@ -98,7 +99,7 @@ impl Log {
 
     /// Whether the log has etcd's current history up to `revision`.
     pub(crate) fn has_received(&self, revision: i64) -> bool {
-        self.is_following && self.received >= Some(revision)
+        self.is_following && self.received.is_some_and(|last| last >= revision)
     }
 
     /// Records that a new watch continues the log.
@@ -149,6 +150,7 @@ impl Log {
         self.check_expected();
     }
 
+    /// Records that no watch is known to continue the log.
     pub(crate) fn disconnected(&mut self) {
         self.is_behind = true;
         self.is_following = false;
@@ -158,15 +160,20 @@ impl Log {
     /// Advances `complete_at` to the last read whose revision has been received. This needs a
     /// confirmed watch, because a rolled-back etcd gives the same revisions to other changes.
     fn check_expected(&mut self) {
-        while self.is_following
-            && let Some((_, sent)) =
-                self.expected.pop_front_if(|(revision, _)| Some(*revision) <= self.received)
-        {
+        if !self.is_following {
+            return;
+        }
+        let Some(received) = self.received else { return };
+
+        while let Some((_, sent)) = self.expected.pop_front_if(|(revision, _)| *revision <= received) {
             self.complete_at = sent;
-            self.is_behind &= !self.expected.is_empty();
+            if self.expected.is_empty() {
+                self.is_behind = false;
+            }
         }
     }
 
+    /// Makes all changes up to `revision` due at once.
     pub(crate) fn flush_to(&mut self, revision: i64) {
         self.flush_to = self.flush_to.max(revision);
     }
@@ -188,7 +195,8 @@ impl Log {
         Some(oldest.urgent.map_or(latest, |urgent| latest.min(urgent + max_delay)))
     }
 
-    /// Returns the same segment until [`Self::stored`] is called.
+    /// Returns the segment to upload next, or `None` if nothing waits. It stays the same until
+    /// [`Self::stored`] is called.
     pub(crate) fn next_segment(&mut self, identity: &Identity) -> Result<Option<SealedSegment>, AgeError> {
         if self.sealed.is_empty() {
             self.seal(identity)?;
@@ -196,12 +204,14 @@ impl Log {
         Ok(self.sealed.front().map(|(segment, _)| segment.clone()))
     }
 
+    /// Records that the store has the segment from [`Self::next_segment`].
     pub(crate) fn stored(&mut self) {
         if let Some((segment, _)) = self.sealed.pop_front() {
             self.passed = self.passed.max(segment.name.last);
         }
     }
 
+    /// Moves the open segment to the upload queue, unless it is empty.
     fn seal(&mut self, identity: &Identity) -> Result<(), AgeError> {
         let sealed = self.open.seal(identity)?;
         self.sealed.extend(sealed.zip(self.open_oldest.take()));
@@ -220,7 +230,8 @@ impl Log {
         self.sealed.iter().map(|(segment, _)| segment.content.len()).sum()
     }
 
-    /// The age of the oldest change that may be missing from the store, excluding transient ones.
+    /// The recovery point objective (RPO) as achieved: the age of the oldest change that may be
+    /// missing from the store, excluding transient ones. Zero if there is none.
     pub(crate) fn rpo(&self, now: Moment) -> Duration {
         let waiting = self.sealed.iter().map(|(_, oldest)| oldest).chain(&self.open_oldest);
         let unseen = self.is_behind.then_some(self.complete_at);

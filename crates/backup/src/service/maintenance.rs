@@ -10,6 +10,7 @@ use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
 use crate::service::clock::TOLERATED_SKEW;
+use crate::service::environment::RecordedRetention;
 use crate::service::error::Error;
 use crate::service::session::Session;
 use crate::service::state::{Service, Task, signed};
@@ -22,6 +23,7 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
 /// Verifies, prunes and merges the timeline once in each verification interval.
 pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible {
     let interval = service.settings.verify_interval;
+    // Verification and merging continue from the newest base, or else from the very beginning.
     let newest_base = session.timeline.borrow().bases.last().map(|base| base.name);
     let mut verified_at = newest_base.map_or(OffsetDateTime::UNIX_EPOCH, |name| name.began);
     let mut merged = newest_base.map_or(0, |name| name.start);
@@ -35,12 +37,16 @@ pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible
 
     loop {
         let start = service.time().earliest;
-        let is_verified = verify(service, session, round, verified_at - TOLERATED_SKEW * 2).await;
+        // The objects' modification times are by the store's clock, hence the margin.
+        let modified_since = verified_at - TOLERATED_SKEW * 2;
+        let is_verified = verify(service, session, round, modified_since).await;
         if is_verified {
             round += 1;
             verified_at = start;
         }
 
+        // Nothing expires in the first round, with an unknown period, or if the verification could
+        // not be completed. One that has found damage counts as completed.
         let period = retention_period(service).await;
         let cutoff = match (previous_start, period) {
             // With the earlier of two times, a clock that is wrong in one round expires nothing.
@@ -58,8 +64,12 @@ pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible
 
 /// The longer of the configured and the recorded retention. `None` while the record cannot be read.
 async fn retention_period(service: &Service) -> Option<time::Duration> {
-    let recorded = service.environment.recorded_retention().await?;
-    Some(signed(recorded.max(service.settings.retention)))
+    let configured = service.settings.retention;
+    match service.environment.recorded_retention().await {
+        RecordedRetention::NoRecord => Some(signed(configured)),
+        RecordedRetention::AtLeast(recorded) => Some(signed(recorded.max(configured))),
+        RecordedRetention::Unknown => None,
+    }
 }
 
 /// Reports clocks that disagree, and keeps the measurement of the store's clock recent.
@@ -88,7 +98,7 @@ fn clock_difference(service: &Service) -> i64 {
     (reading.latest - reading.earliest).whole_seconds()
 }
 
-/// Retries for one interval. Returns whether the round was completed.
+/// Runs one round of verification, and retries for one interval. Returns whether it was completed.
 async fn verify(service: &Service, session: &Session, round: u64, since: OffsetDateTime) -> bool {
     let interval = service.settings.verify_interval;
     let began = Instant::now();
@@ -110,15 +120,15 @@ async fn verify(service: &Service, session: &Session, round: u64, since: OffsetD
     true
 }
 
-/// Deletes what has been replaced, and what no state from `cutoff` on needs. A failed step does not
-/// stop the later ones, and the first error is returned.
+/// Deletes what has been replaced. With a `cutoff`, also deletes what no state from then on needs.
+/// A failed step does not stop the later ones, and the first error is returned.
 async fn prune(service: &Service, session: &Session, cutoff: Option<OffsetDateTime>) -> Result<(), Error> {
     let _exclusive = session.deletions.lock().await;
     let verifier = &mut Verifier::new(service, session)?;
 
     let abandoned = retention::abandoned(&session.timeline.borrow());
-    let merged = allow_lock(delete_merged(verifier).await);
-    let replaced = merged.and(allow_lock(delete(verifier, &abandoned).await));
+    let merged = ignore_failed_delete(delete_merged(verifier).await);
+    let replaced = merged.and(ignore_failed_delete(delete(verifier, &abandoned).await));
 
     let Some(cutoff) = cutoff else { return replaced };
     let expired = delete_expired(verifier, cutoff).await;
@@ -126,8 +136,9 @@ async fn prune(service: &Service, session: &Session, cutoff: Option<OffsetDateTi
     replaced.and(expired).and(predecessors)
 }
 
-/// A bucket may lock young objects, so a failed delete counts only for an object that has expired.
-fn allow_lock(result: Result<(), Error>) -> Result<(), Error> {
+/// Turns a failed delete of replaced objects into a success. A bucket may lock young objects, so
+/// only a failed delete of an expired object is an error.
+fn ignore_failed_delete(result: Result<(), Error>) -> Result<(), Error> {
     let Err(Error::Store(error @ StoreError::Request { action: "delete", .. })) = result else {
         return result;
     };
@@ -152,9 +163,10 @@ async fn delete_merged(verifier: &mut Verifier<'_>) -> Result<(), Error> {
 
 /// Deletes the objects from before `cutoff`, if the oldest state that remains can be read back.
 async fn delete_expired(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime) -> Result<(), Error> {
-    // Even after weeks of sleep, the next process compares these revisions with etcd.
-    let witness = verifier.session.log.borrow().witness().start(0).unwrap_or(i64::MAX);
-    let expired = retention::expired(&verifier.session.timeline.borrow(), cutoff, witness);
+    // The revisions of the witness are kept: even after weeks of sleep, the next process compares
+    // them with etcd. Without a usable witness, no revision is kept for that purpose.
+    let keep_from = verifier.session.log.borrow().witness().start(0).unwrap_or(i64::MAX);
+    let expired = retention::expired(&verifier.session.timeline.borrow(), cutoff, keep_from);
     let Some(expired) = expired else { return Ok(()) };
 
     let mut is_intact = verifier.base_is_intact(&expired.base).await?;
@@ -184,10 +196,11 @@ async fn delete_predecessors(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime
 
     let ancestors = session.connect(&*verifier.service.environment).await?.names(ANCESTOR_PREFIX).await?;
     for info in retention::predecessors(&current, &store.timelines().await?, &ancestors) {
-        let mut last_modified = None;
+        let mut last_modified: Option<OffsetDateTime> = None;
         let old = store.scan(info, |_, time| last_modified = last_modified.max(Some(time))).await?;
         let paths = retention::ended(&old, &current);
-        if last_modified > Some(cutoff) || paths.is_empty() {
+        let is_recent = last_modified.is_some_and(|time| time > cutoff);
+        if is_recent || paths.is_empty() {
             continue;
         }
 
@@ -225,7 +238,7 @@ async fn merge(service: &Service, session: &Session, merged: &mut i64) -> Result
         if let Ok(revisions) = &read {
             // The segments of two writers can overlap.
             let last = builder.name().map(|built| built.last);
-            for revision in revisions.iter().filter(|revision| Some(revision.number) > last) {
+            for revision in revisions.iter().filter(|it| last.is_none_or(|last| it.number > last)) {
                 builder.push(revision);
             }
         }
@@ -237,6 +250,7 @@ async fn merge(service: &Service, session: &Session, merged: &mut i64) -> Result
             continue;
         }
 
+        // The run of segments ends here. A single segment needs no copy.
         if parts > 1 {
             store_merged(&verifier, &mut builder).await?;
         }
@@ -254,7 +268,8 @@ fn unmerged_segments(session: &Session, merged: i64) -> Vec<SegmentName> {
 }
 
 /// Whether one segment can hold `next` after `previous`. No revision may be missing between them.
-/// Times never fall within a segment, so merging would also spread a time that was too high.
+/// `next` must not end at an earlier time either: times never fall within a segment, so its
+/// revisions would inherit a time that was too high.
 fn can_follow(previous: &SegmentName, next: &SegmentName) -> bool {
     next.first <= previous.last + 1 && next.until >= previous.until
 }
@@ -263,7 +278,8 @@ fn can_follow(previous: &SegmentName, next: &SegmentName) -> bool {
 async fn store_merged(verifier: &Verifier<'_>, builder: &mut SegmentBuilder) -> Result<(), Error> {
     let Verifier { service, session, store, .. } = verifier;
 
-    // A marker would also exclude a new object with the name of a damaged one.
+    // If a damaged segment had the same name, its marker would exclude the new one from restores
+    // too.
     let is_marked = builder.name().is_some_and(|name| session.timeline.borrow().is_damaged(&name.path()));
     if is_marked {
         return Ok(());

@@ -36,6 +36,8 @@ pub(crate) async fn check(service: &Service, session: &Session) -> Result<Option
     Ok(newer)
 }
 
+/// Returns the ID of a timeline that has data and this control plane's name, and began after its
+/// own.
 async fn find(service: &Service, session: &Session) -> Result<Option<String>, Error> {
     let store = service.store()?;
     let own = session.timeline.borrow().info.clone();

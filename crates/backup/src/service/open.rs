@@ -13,7 +13,8 @@ use crate::service::state::Service;
 use crate::service::witness::Witness;
 use crate::store::{StoreError, Timeline, TimelineInfo, whole_milliseconds};
 
-/// Continues the newest timeline of this etcd cluster, unless that is `diverged`, or begins one.
+/// Continues this control plane's newest timeline of this etcd cluster, or begins one. `diverged`
+/// is the ID of a timeline whose history etcd no longer has, and which is therefore not continued.
 pub(crate) async fn open(service: &Service, diverged: Option<&str>) -> Result<Session, Error> {
     let store = service.store()?;
     let mut timelines = store.timelines().await?;
@@ -53,6 +54,7 @@ fn new_timeline(service: &Service, etcd_cluster_id: u64, newest: Option<&Timelin
         created: newest.map_or(now, |it| now.max(it.created + time::Duration::MILLISECOND)),
         etcd_cluster_id,
         owner: service.owner,
+        // Set by `tag_timeline`.
         tag: String::new(),
     };
     Timeline::new(service.key.tag_timeline(info))
@@ -80,7 +82,7 @@ async fn stored_log(service: &Service, timeline: &Timeline) -> Result<Log, Error
     {
         let revisions =
             match service.store()?.read_segment(&timeline.id, segment.name, &service.key.identity).await {
-                // A verification reports it.
+                // The witness stays shorter. The next verification reports the damage.
                 Err(StoreError::Damaged { .. }) => break,
                 read => read?,
             };
@@ -91,6 +93,11 @@ async fn stored_log(service: &Service, timeline: &Timeline) -> Result<Log, Error
         wanted = segment.name.first - 1;
     }
 
+    // The log counts in monotonic moments, so the time is converted through its age.
     let age = service.time().latest - complete_at.unwrap_or(timeline.info.created);
-    Ok(Log::new((last > 0).then_some(last), witness, service.now() - age.max(time::Duration::ZERO)))
+    let complete_moment = service.now() - age.max(time::Duration::ZERO);
+
+    // An empty timeline has the revision 0, and no log to continue.
+    let last_stored = (last > 0).then_some(last);
+    Ok(Log::new(last_stored, witness, complete_moment))
 }

@@ -1,6 +1,7 @@
 //! Starts the service, and connects it to etcd, the store and the certificate-authority.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,31 +21,31 @@ use pki_certificates::{
 };
 use sha2::{Digest as _, Sha256};
 use supervisor_runtime::config::process::Location;
-use supervisor_runtime::config::{Config, ensure, required};
+use supervisor_runtime::config::{Config, ConfigError, ensure, required};
 use supervisor_runtime::{
     Context, Credentials, Fence, FenceCheck, PauseOrder, ReplicaService, RuntimeError, SettingsCheck, channel,
 };
 use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
 
-use crate::service::environment::{Environment, Member};
+use crate::service::environment::{Environment, Member, RecordedRetention};
 use crate::service::error::Error;
 use crate::service::etcd::Connection;
 use crate::service::state::{Service, Settings};
 use crate::service::{control, settings_record, tasks};
 use crate::store::{DataKey, Store, StoreConfig, StoreError};
 
-/// The file in the runtime directory that holds the owner and the data identity.
+/// The file in the runtime directory that caches the [`WriterInputs`].
 const SOURCE_FILE: &str = "backup-source.json";
 
 impl supervisor_runtime::Service for Settings {
     fn new(config: &Config) -> Result<Self, RuntimeError> {
+        // A missing name is rejected like an empty one.
         let cluster = config.cluster_name.clone().unwrap_or_default();
         let is_valid = cluster.len() <= 128 && cluster.split('.').all(is_dns_label);
         ensure(is_valid, "clusterName", "use 1 to 128 lowercase letters, digits, hyphens and dots")?;
 
-        // A backup includes the CA keys.
-        config.url_of(Component::CertificateAuthority)?;
+        require_authority(config)?;
 
         let etcd_endpoints = config.peer(Component::Etcd).urls();
         ensure(!etcd_endpoints.is_empty(), "peers.etcd.url", "missing; set it to https://HOST:PORT")?;
@@ -71,32 +72,42 @@ impl supervisor_runtime::Service for Settings {
     }
 
     async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
-        if let Some(record) = &context.config.state.cluster_record
-            && stop.run_until_cancelled(FenceCheck::new(&context, record)?.until_open()).await.is_none()
-        {
-            Box::pin(confirm_fenced_pause(&context)).await;
-            return Ok(());
+        // The fenced source of a move must not write to the store (`docs/design/backup.md#move`).
+        if let Some(record) = &context.config.state.cluster_record {
+            let fence = FenceCheck::new(&context, record)?;
+            let has_opened = stop.run_until_cancelled(fence.until_open()).await.is_some();
+            if !has_opened {
+                Box::pin(confirm_fenced_pause(&context)).await;
+                return Ok(());
+            }
         }
+
         Box::pin(run(self, context, stop)).await
     }
 }
 
+/// Fails without the URL of a certificate authority, because a backup includes the CA keys.
+fn require_authority(config: &Config) -> Result<(), ConfigError> {
+    config.url_of(Component::CertificateAuthority).map(drop)
+}
+
 /// Backs up etcd until `stop` is canceled, then stores the last changes.
 async fn run(settings: Settings, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
-    let owner = match &settings.owner_config_map {
-        Some(name) => Some((context.management.api()?, name.clone())),
+    let owner_config_map = match &settings.owner_config_map {
+        Some(name) => Some(OwnerConfigMap { api: context.management.api()?, name: name.clone() }),
         None => None,
     };
     let listener = channel::listen(context.paths.runtime_directory()).map_err(RuntimeError::Process)?;
     let authority =
         required(context.authority.clone(), "peers.certificate-authority.url", "https://HOST:PORT")?;
 
-    let mut source = Source { context: &context, authority: &authority, owner };
-    // Longer than both requests, so that the cached result gets its turn.
+    let mut lookup = WriterLookup { context: &context, authority: &authority, owner_config_map };
+    // The timeout outlasts both requests of the lookup, so that it can still fall back to its
+    // cache.
     let pace = Pace { probe_timeout: Duration::from_secs(15), ..Pace::EAGER };
     let progress = Waiting { context: &context, state: State::Waiting };
-    let loaded = wait_for(&mut source, pace, &progress);
-    let Some((key, owner)) = stop.run_until_cancelled(loaded).await else { return Ok(()) };
+    let loaded = wait_for(&mut lookup, pace, &progress);
+    let Some(Writer { key, owner }) = stop.run_until_cancelled(loaded).await else { return Ok(()) };
 
     let registry = context.registry.clone();
     let record = SettingsCheck::new(&context)?.map(|check| check.record);
@@ -117,6 +128,7 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
     }
 }
 
+/// The [`Environment`] of the real service.
 struct Process {
     settings: Settings,
     context: Context,
@@ -153,6 +165,7 @@ impl Environment for Process {
             return Ok(Box::new(member));
         }
 
+        // Tries each endpoint once, beginning with the one that was tried last.
         let first = self.endpoint.get();
         let mut tried = 0;
         loop {
@@ -178,11 +191,18 @@ impl Environment for Process {
         self.authority.reconnect();
     }
 
-    async fn recorded_retention(&self) -> Option<Duration> {
-        let Some(check) = SettingsCheck::new(&self.context).ok()? else { return Some(Duration::ZERO) };
-        // `settings_record::maintain` reports a record that stays unreadable.
-        let record = check.record.read().await.ok()??;
-        Some(record.backup_retention())
+    async fn recorded_retention(&self) -> RecordedRetention {
+        let check = match SettingsCheck::new(&self.context) {
+            Ok(Some(check)) => check,
+            Ok(None) => return RecordedRetention::NoRecord,
+            Err(_) => return RecordedRetention::Unknown,
+        };
+
+        match check.record.read().await {
+            Ok(Some(record)) => RecordedRetention::AtLeast(record.backup_retention()),
+            // `settings_record::maintain` reports a record that stays unreadable.
+            Ok(None) | Err(_) => RecordedRetention::Unknown,
+        }
     }
 
     async fn delay_shutdown(&self) -> bool {
@@ -198,12 +218,15 @@ impl Environment for Process {
     }
 }
 
-/// Returns `None` outside a release.
+/// Returns a client of the management cluster and the names of the release's objects. `None`
+/// outside a release, or if no client can be created.
 fn release_of(context: &Context) -> Option<(ManagementApi, ReleaseObjects)> {
     let record = context.config.state.cluster_record.as_ref().and_then(Location::object)?;
     Some((context.management.api().ok()?, ReleaseObjects::of_cluster_record(&record)?))
 }
 
+/// Stores why the backup lacks the last write before a pause. Without a `failure`, it stores an
+/// empty text, which confirms that write.
 async fn write_pause_record(api: &ManagementApi, release: &ReleaseObjects, failure: Option<String>) {
     let patch = serde_json::json!({"data": {PAUSE_RECORD_KEY: failure.unwrap_or_default()}});
     if let Err(error) = merge_patch::<ConfigMap>(api, &release.pause_record(), None, &patch).await {
@@ -216,60 +239,95 @@ async fn write_pause_record(api: &ManagementApi, release: &ReleaseObjects, failu
 async fn confirm_fenced_pause(context: &Context) {
     let Some((api, release)) = release_of(context) else { return };
     let progress = Waiting { context, state: State::Draining };
-    if Box::pin(PauseOrder::Backup.wait(&api, &context.config, &progress)).await
-        && let Ok(Some(Fence::Move { values: Some(_) })) = Fence::read(&api, &release.cluster_record()).await
-    {
+    let is_paused = Box::pin(PauseOrder::Backup.wait(&api, &context.config, &progress)).await;
+    if !is_paused {
+        return;
+    }
+
+    if let Ok(Some(Fence::Move { values: Some(_) })) = Fence::read(&api, &release.cluster_record()).await {
         write_pause_record(&api, &release, None).await;
     }
 }
 
-/// The data identity, and the number that tells this control plane from copies of its volumes.
-struct Source<'a> {
-    context: &'a Context,
-    authority: &'a AuthorityClient,
-    owner: Option<(ManagementApi, String)>,
+/// Who writes the backup.
+struct Writer {
+    key: DataKey,
+    /// The number that tells this control plane from copies of its volumes.
+    owner: u64,
 }
 
-impl Source<'_> {
-    /// Returns the data identity and the owner. That is the UID of its ConfigMap, or else the host and
-    /// the runtime directory.
-    async fn fetch(&self) -> Result<(String, String), Error> {
-        let identity = self.authority.backup_keys().await?.identity;
-        let owner = if let Some((api, name)) = &self.owner {
+/// The texts from which a [`Writer`] is derived.
+struct WriterInputs {
+    data_identity: String,
+    /// The UID of the [`OwnerConfigMap`], or else the host name and the runtime directory.
+    installation: String,
+}
+
+/// The ConfigMap whose UID identifies this control plane.
+struct OwnerConfigMap {
+    api: ManagementApi,
+    name: String,
+}
+
+/// Finds the [`Writer`] at the start of the service.
+struct WriterLookup<'a> {
+    context: &'a Context,
+    authority: &'a AuthorityClient,
+    owner_config_map: Option<OwnerConfigMap>,
+}
+
+impl WriterLookup<'_> {
+    async fn fetch(&self) -> Result<WriterInputs, Error> {
+        let data_identity = self.authority.backup_keys().await?.identity;
+        let installation = if let Some(OwnerConfigMap { api, name }) = &self.owner_config_map {
             let found = net::management_api::find::<ConfigMap>(api, name).await?;
             found.and_then(|it| it.metadata.uid).ok_or_else(|| Error::NoOwner(name.clone()))?
         } else {
             let host = nix::unistd::gethostname().unwrap_or_default();
             format!("{}:{}", host.display(), self.context.paths.runtime_directory().display())
         };
-        Ok((identity, owner))
+        Ok(WriterInputs { data_identity, installation })
     }
 
-    /// Falls back to the last result, so that a container can restart during an outage of the
-    /// certificate-authority or the management API.
-    async fn load(&self) -> Result<(DataKey, u64), Error> {
+    /// Fetches the inputs, and derives the writer. Falls back to the last inputs, so that a container
+    /// can restart during an outage of the certificate-authority or the management API.
+    async fn load(&self) -> Result<Writer, Error> {
         let path = self.context.paths.runtime_directory().join(SOURCE_FILE);
-        let (identity, owner) = match self.fetch().await {
+        let WriterInputs { data_identity, installation } = match self.fetch().await {
             Ok(fetched) => {
-                base_fs::write_private(&path, &serde_json::to_vec(&fetched).unwrap_or_default())?;
+                fetched.write_cache(&path)?;
                 fetched
             }
-            Err(error) => {
-                let cached = base_fs::read_private(&path, 64 * 1024).ok();
-                cached.and_then(|json| serde_json::from_slice(&json).ok()).ok_or(error)?
-            }
+            Err(error) => WriterInputs::read_cache(&path).ok_or(error)?,
         };
 
-        let key: DataKey = identity.parse()?;
+        let key: DataKey = data_identity.parse()?;
         // Objects for another identity cannot be read, so they must be in another timeline.
-        let hash = Sha256::digest(format!("{owner}\n{}", key.identity.recipient()));
-        let owner_number = hash.iter().take(8).fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
-        Ok((key, owner_number))
+        let hash = Sha256::digest(format!("{installation}\n{}", key.identity.recipient()));
+        let owner = hash.iter().take(8).fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
+        Ok(Writer { key, owner })
     }
 }
 
-impl Condition for Source<'_> {
-    type Output = (DataKey, u64);
+impl WriterInputs {
+    /// Stores both texts as a JSON list.
+    fn write_cache(&self, path: &Path) -> Result<(), Error> {
+        // Strings cannot fail to serialize.
+        let json = serde_json::to_vec(&(&self.data_identity, &self.installation)).unwrap_or_default();
+        base_fs::write_private(path, &json)?;
+        Ok(())
+    }
+
+    /// Returns `None` if the file is missing or unusable.
+    fn read_cache(path: &Path) -> Option<Self> {
+        let json = base_fs::read_private(path, 64 * 1024).ok()?;
+        let (data_identity, installation) = serde_json::from_slice(&json).ok()?;
+        Some(Self { data_identity, installation })
+    }
+}
+
+impl Condition for WriterLookup<'_> {
+    type Output = Writer;
 
     fn awaits(&self) -> String {
         "the key that encrypts backups".to_owned()

@@ -19,8 +19,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// delays are normal during an etcd election or a restart.
 const TOLERATED_LAG: Duration = Duration::from_secs(60);
 
+/// Publishes the status once in each [`INTERVAL`].
 pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infallible {
     let registry = &service.registry;
+    // Without a session, the RPO keeps growing from the last moment at which the backup was
+    // complete.
     let mut complete_at = service.now();
     let mut is_running = false;
     loop {
@@ -32,6 +35,7 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
         } else {
             BackupStatus { rpo_seconds: (service.now() - complete_at).as_seconds_f64(), ..Default::default() }
         };
+        // Rounded to milliseconds.
         status.rpo_seconds = (status.rpo_seconds * 1000.0).round() / 1000.0;
         status.uploads = service.uploads.get();
 
@@ -39,7 +43,7 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
         status.failure = service.lasting_failure();
 
         if stop.is_cancelled() {
-            // The runtime has set the state.
+            // During a shutdown, the runtime sets the state, which must not be overwritten.
         } else if status.latest.is_none() {
             is_running = false;
             let awaited = if session.is_some() { "the first base" } else { "the store and etcd" };
@@ -58,6 +62,7 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
     }
 }
 
+/// Describes the session's timeline, and updates [`Session::restorable_at`].
 fn status_of(service: &Service, session: &Session) -> BackupStatus {
     let timeline = session.timeline.borrow();
     let log = session.log.borrow();
@@ -79,6 +84,7 @@ fn status_of(service: &Service, session: &Session) -> BackupStatus {
         session.restorable_at.set(now - rpo);
     }
 
+    // A gap lies between each two ranges, and another after the last one if the log is cut off.
     let gaps = (ranges.len() + usize::from(*is_cut_off)).saturating_sub(1);
     BackupStatus {
         timeline: Some(session.id.clone()),
@@ -89,7 +95,7 @@ fn status_of(service: &Service, session: &Session) -> BackupStatus {
         gaps: gaps as u32,
         last_base: timeline.bases.last().map(|base| base.manifest.point.time),
         last_verification: verified.at,
-        verification_failure: verified.failure.clone().map(|(damage, _)| damage),
+        verification_failure: verified.failure.as_ref().map(|damage| damage.description.clone()),
         damaged_objects: timeline.damaged.len() as u32,
         ..Default::default()
     }

@@ -22,7 +22,7 @@ pub(crate) fn base_is_missing(timeline: &Timeline, passed: i64) -> Option<&'stat
     (end < required).then_some("the log has a gap")
 }
 
-/// Why a base should be taken now.
+/// Why a base should be taken now, or `None` if it should not.
 pub(crate) fn base_is_due(
     timeline: &Timeline,
     passed: i64,
@@ -34,7 +34,8 @@ pub(crate) fn base_is_due(
     }
     let base = timeline.bases.last()?;
 
-    // All bases count: while the revision stays the same, one with a time in the future stays the last.
+    // All bases are checked, not only the last. While the revision stays the same, a base with a
+    // time in the future sorts last, and would make a new base due again and again.
     if timeline.bases.iter().all(|it| (now - it.manifest.point.time).abs() >= interval) {
         return Some("the base interval has passed");
     }

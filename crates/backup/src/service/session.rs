@@ -28,6 +28,7 @@ pub(crate) struct Session {
     pub(crate) bases: Mutex<()>,
     /// Held while objects are deleted or must stay.
     pub(crate) deletions: Mutex<()>,
+    /// Canceled when etcd no longer has this timeline's history.
     pub(crate) ended: CancellationToken,
 }
 
@@ -44,8 +45,15 @@ pub(crate) struct Coverage {
 pub(crate) struct Verified {
     /// When a verification last found no damage.
     pub(crate) at: Option<OffsetDateTime>,
-    /// The damage that was found last, and when.
-    pub(crate) failure: Option<(String, Moment)>,
+    /// The damage that was found last.
+    pub(crate) failure: Option<Damage>,
+}
+
+/// The first finding of a verification.
+#[derive(Debug)]
+pub(crate) struct Damage {
+    pub(crate) description: String,
+    pub(crate) found_at: Moment,
 }
 
 impl Session {
@@ -62,11 +70,13 @@ impl Session {
         Ok(member)
     }
 
+    /// Changes the timeline, wakes its subscribers and discards the cached coverage.
     pub(crate) fn change_timeline(&self, change: impl FnOnce(&mut Timeline)) {
         self.timeline.send_modify(change);
         self.coverage.take();
     }
 
+    /// Changes the log, and wakes the tasks that wait for it.
     pub(crate) fn change_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
         let result = change(&mut self.log.borrow_mut());
         self.log_changed.notify_waiters();

@@ -30,6 +30,8 @@ pub(super) async fn maintain(
     std::future::pending().await
 }
 
+/// Waits until the backup can restore a state, and then adds it to the record whenever it is
+/// missing.
 async fn write(record: &SettingsWriter, registry: &StatusRegistry) -> Infallible {
     // A backup that has never worked is not recorded, so that a rollback of it needs no consent.
     while registry.document().backup.is_none_or(|backup| backup.earliest.is_none()) {
@@ -38,7 +40,7 @@ async fn write(record: &SettingsWriter, registry: &StatusRegistry) -> Infallible
 
     loop {
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
-        // The writer reports a failure as a problem.
+        // The writer reports a failure as a problem. A record that does not exist is not created here.
         while let Err(_) | Ok(Update::Conflict) =
             record.try_update(|stored| stored?.with_backup(OffsetDateTime::now_utc())).await
         {

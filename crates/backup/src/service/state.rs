@@ -69,13 +69,18 @@ pub(crate) enum Task {
     Clock,
 }
 
+/// The state that all tasks of the process share.
 pub(crate) struct Service {
     pub(crate) settings: Settings,
     pub(crate) environment: Box<dyn Environment>,
     pub(crate) registry: StatusRegistry,
     pub(crate) key: DataKey,
+    /// The number in the names of timelines that tells this control plane from copies of its
+    /// volumes.
     pub(crate) owner: u64,
+    /// `None` while a timeline is being opened.
     pub(crate) session: RefCell<Option<Rc<Session>>>,
+    /// The number of objects that this process has stored.
     pub(crate) uploads: Cell<u64>,
     pub(crate) revocation: Cell<Revocation>,
     /// Whether a flush waits for the current key bundle to be stored.
@@ -115,10 +120,12 @@ impl Service {
         }
     }
 
+    /// Reads the monotonic clock.
     pub(crate) fn now(&self) -> Moment {
         signed(self.started.elapsed())
     }
 
+    /// Returns the time of day, with the uncertainty of the clocks.
     pub(crate) fn time(&self) -> Reading {
         self.clock.borrow_mut().read(self.environment.wall_clock(), self.now())
     }
@@ -135,6 +142,7 @@ impl Service {
         Ok(())
     }
 
+    /// Returns the cached client of the store, or creates one.
     pub(crate) fn store(&self) -> Result<Store, StoreError> {
         let mut cached = self.store.borrow_mut();
         match &*cached {
@@ -143,7 +151,8 @@ impl Service {
         }
     }
 
-    /// Runs `work` for as long as the current timeline lasts.
+    /// Runs `work` for as long as the current timeline lasts. Fails at once if there is no timeline
+    /// with a key bundle yet.
     pub(crate) async fn in_session<T>(
         &self,
         work: impl AsyncFnOnce(&Self, &Session) -> Result<T, Error>,
@@ -158,6 +167,7 @@ impl Service {
         result.unwrap_or(Err(Error::Diverged))
     }
 
+    /// Counts one stored object.
     pub(crate) fn uploaded(&self) {
         self.uploads.set(self.uploads.get() + 1);
     }
@@ -277,7 +287,8 @@ impl Service {
     }
 }
 
-/// Converts a duration. Sums of results cannot overflow.
+/// Converts to the signed duration of the crate `time`. The result is capped at about 136 years, so
+/// that sums cannot overflow.
 pub(crate) fn signed(duration: Duration) -> time::Duration {
     time::Duration::ZERO + duration.min(Duration::from_secs(u32::MAX.into()))
 }

@@ -35,6 +35,7 @@ pub(crate) async fn run(service: &Service, stop: &CancellationToken) {
 
 /// Writes one timeline until etcd has another history, and then begins the next.
 async fn run_sessions(service: &Service) -> std::convert::Infallible {
+    // The ID of the previous timeline, which must not be continued.
     let mut diverged = None;
     loop {
         let open = async || open::open(service, diverged.as_deref()).await;
@@ -61,7 +62,8 @@ async fn run_sessions(service: &Service) -> std::convert::Infallible {
                 );
             }
 
-            // These changes exist nowhere else now, and a new timeline needs the store too.
+            // etcd no longer has the changes that wait in the log, so they are stored first.
+            // Waiting costs nothing, because a new timeline needs the store too.
             upload::drain(&session).await;
         };
         // The upload outlasts the other tasks, because the drain waits for it.
@@ -102,5 +104,6 @@ async fn flush(service: &Service) -> bool {
         );
     }
 
-    changes == Ok(true) && revocation.is_ok()
+    let is_restorable = changes == Ok(true);
+    is_restorable && revocation.is_ok()
 }

@@ -11,7 +11,8 @@ use crate::store::{Checkpoint, whole_milliseconds};
 
 /// The part of the shutdown in which etcd-backup waits for etcd.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often a quiet cluster gets a checkpoint. An idle one stores a segment as often.
+/// How often a cluster without writes gets a checkpoint. A cluster that only renews Leases stores a
+/// segment just as often.
 const CHECKPOINT_INTERVAL: time::Duration = time::Duration::MINUTE;
 
 /// Uploads each segment when it is due, and a checkpoint if there has been none for a while.
@@ -29,6 +30,7 @@ pub(crate) async fn upload(service: &Service, session: &Session) -> Infallible {
                 service.record(Task::Upload, checkpoint(service, session).await);
                 uploaded = service.now();
             }
+            // Nothing is due yet. Without a waiting change, only a change of the log ends the wait.
             until_due => {
                 let wait = until_due.map_or(Duration::MAX, time::Duration::unsigned_abs);
                 let _either = tokio::time::timeout(wait, session.log_changed.notified()).await;
@@ -49,7 +51,8 @@ async fn upload_next(service: &Service, session: &Session) -> Result<(), Error> 
     Ok(())
 }
 
-/// Records until when the last stored revision was etcd's current one.
+/// Records until when the last stored revision was etcd's current one. Does nothing unless a watch
+/// continues the log and all received changes are stored.
 pub(crate) async fn checkpoint(service: &Service, session: &Session) -> Result<(), Error> {
     let checkpoint = {
         let log = session.log.borrow();
@@ -67,7 +70,8 @@ pub(crate) async fn checkpoint(service: &Service, session: &Session) -> Result<(
 }
 
 /// Waits until the running tasks have stored everything that etcd has now. Returns etcd's revision,
-/// or `None` if the log has not reached it in time.
+/// or `None` if etcd is unavailable or the log has not reached that revision in time. What was
+/// received is stored in either case.
 pub(crate) async fn flush(service: &Service, session: &Session) -> Option<i64> {
     let catch_up = async {
         let revision = session.connect(&*service.environment).await.ok()?.revision();

@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hasher as _};
 use time::OffsetDateTime;
 
 use crate::service::error::Error;
-use crate::service::session::Session;
+use crate::service::session::{Damage, Session};
 use crate::service::state::{Service, signed};
 use crate::store::{Base, BundleName, Segment, Store, StoreError, Timeline, retention};
 
@@ -15,9 +15,15 @@ const ROUNDS_PER_CYCLE: u64 = 24;
 /// A round ends after this many findings, which bounds its memory and its log lines.
 const MAX_FINDINGS: usize = 100;
 
-/// Reads every object of the timeline, and excludes the damaged ones. Returns the report and
-/// whether all objects are intact.
-pub(crate) async fn verify_all(service: &Service, session: &Session) -> Result<(String, bool), Error> {
+/// The result of [`verify_all`].
+pub(crate) struct Report {
+    /// The findings, for the operator.
+    pub(crate) text: String,
+    pub(crate) is_intact: bool,
+}
+
+/// Reads every object of the timeline, and excludes the damaged ones.
+pub(crate) async fn verify_all(service: &Service, session: &Session) -> Result<Report, Error> {
     let mut verifier = Verifier::new(service, session)?;
     verifier.refresh(|_, _| ()).await?;
     let mut report = verifier.found.clone();
@@ -25,12 +31,13 @@ pub(crate) async fn verify_all(service: &Service, session: &Session) -> Result<(
     let _exclusive = session.deletions.lock().await;
     let timeline = session.timeline.borrow().clone();
     let verification = verifier.store.verify(&timeline, &service.key.identity).await?;
+    // Reports and excludes each damaged object. Any other failure ends the verification.
     for (path, error) in &verification.failures {
         verifier.is_intact(path, Err(error.clone())).await?;
     }
 
     report.push(verification.to_string());
-    Ok((report.join("\n"), verifier.finish() && verification.is_intact()))
+    Ok(Report { text: report.join("\n"), is_intact: verifier.finish() && verification.is_intact() })
 }
 
 /// Reads objects back, and reports each failure at once.
@@ -38,6 +45,7 @@ pub(crate) struct Verifier<'a> {
     pub(crate) service: &'a Service,
     pub(crate) session: &'a Session,
     pub(crate) store: Store,
+    /// The descriptions of all damage that this verifier has found.
     found: Vec<String>,
     /// Whether a failed read counts as damage of the object.
     skips_unreadable: bool,
@@ -90,6 +98,7 @@ impl<'a> Verifier<'a> {
     }
 
     /// Lists the timeline, and reads its key bundles. Repairs a bundle that has one intact copy.
+    /// `visit` receives the path and the modification time of each listed object.
     pub(crate) async fn refresh(&mut self, visit: impl FnMut(&str, OffsetDateTime)) -> Result<(), Error> {
         let _exclusive = (self.session.bases.lock().await, self.session.deletions.lock().await);
         self.list(visit).await?;
@@ -135,11 +144,12 @@ impl<'a> Verifier<'a> {
             for segment in known.segments.iter().filter(|it| it.name.last > logged) {
                 listed.add_segment(*segment);
             }
-            for later in known.checkpoints.iter().filter(|it| Some(**it) > checkpoint) {
+            for later in known.checkpoints.iter().filter(|it| checkpoint.is_none_or(|last| **it > last)) {
                 listed.add_checkpoint(*later);
             }
 
-            // A second writer may have deleted what has expired.
+            // A second writer may have deleted what has expired, so only objects from this base on
+            // count as lost. Without such a base, all of them count.
             let oldest = retention::oldest_needed(known, cutoff);
             // A bundle that is not listed stays until a read has marked it as lost.
             for name in needed_bundles(known, oldest) {
@@ -169,7 +179,9 @@ impl<'a> Verifier<'a> {
         self.is_intact(&segment.name.path(), read.map(drop)).await
     }
 
-    /// A missing object is an error. The next listing shows whether a second writer has replaced it.
+    /// Returns whether the `read` of the object at `path` has succeeded, and excludes a damaged
+    /// object. A missing object is an error: the next listing shows whether a second writer has
+    /// replaced it.
     pub(crate) async fn is_intact(
         &mut self,
         path: &str,
@@ -203,7 +215,8 @@ impl<'a> Verifier<'a> {
     fn report(&mut self, damage: String) {
         tracing::error!(damage, "verification failed");
         if self.found.is_empty() {
-            self.session.verified.borrow_mut().failure = Some((damage.clone(), self.service.now()));
+            self.session.verified.borrow_mut().failure =
+                Some(Damage { description: damage.clone(), found_at: self.service.now() });
         }
         self.found.push(damage);
     }
@@ -215,12 +228,13 @@ impl<'a> Verifier<'a> {
             verified.at = Some(self.service.time().time);
             // A retry must not clear a failure before its alert can fire.
             let shown_for = signed(self.service.settings.verify_interval);
-            verified.failure.take_if(|(_, at)| self.service.now() - *at >= shown_for);
+            verified.failure.take_if(|damage| self.service.now() - damage.found_at >= shown_for);
         }
         self.found.is_empty()
     }
 }
 
+/// Spreads the objects over the rounds of a cycle, and stands in for the path in a set.
 fn hash(path: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(path.as_bytes());
@@ -230,15 +244,20 @@ fn hash(path: &str) -> u64 {
 /// The intact and the damaged key bundles of the states from the base `oldest` on.
 fn needed_bundles(known: &Timeline, oldest: Option<&Base>) -> impl Iterator<Item = BundleName> {
     let first = oldest.and_then(|base| known.bundle_at(base.name.start));
-    known.bundles.iter().cloned().chain(known.damaged_bundles()).filter(move |it| Some(it) >= first)
+    known
+        .bundles
+        .iter()
+        .cloned()
+        .chain(known.damaged_bundles())
+        .filter(move |it| first.is_none_or(|first| it >= first))
 }
 
 /// Whether `listed` lacks a base or a state that `known` has, from the base `oldest` on.
 fn is_lost(known: &Timeline, listed: &Timeline, oldest: Option<&Base>) -> bool {
-    let oldest_name = oldest.map(|base| base.name);
     let first = oldest.map_or(0, |base| base.manifest.point.revision);
 
-    if known.bases.iter().any(|base| Some(base.name) >= oldest_name && !listed.bases.contains(base)) {
+    let mut needed_bases = known.bases.iter().filter(|base| oldest.is_none_or(|it| base.name >= it.name));
+    if needed_bases.any(|base| !listed.bases.contains(base)) {
         return true;
     }
 

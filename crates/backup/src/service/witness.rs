@@ -10,9 +10,9 @@ use crate::store::Change;
 
 /// The minimum number of revisions in a complete witness. Two histories can share one put by
 /// chance, such as the renewal of an API server's address.
-const ENOUGH: usize = 8;
-/// Bounds the memory while a cluster only deletes.
-const MOST: usize = 4096;
+const MIN_REVISIONS: usize = 8;
+/// The most revisions in a witness, which bounds the memory while a cluster only deletes.
+const MAX_REVISIONS: usize = 4096;
 
 #[derive(Debug)]
 struct Fingerprint {
@@ -50,11 +50,12 @@ impl Witness {
     /// Whether the witness would be complete without its `dropped` oldest revisions.
     fn is_complete_without(&self, dropped: usize) -> bool {
         let rest = self.0.iter().skip(dropped);
-        rest.len() >= MOST || (rest.len() >= ENOUGH && rest.rev().any(|it| it.has_put))
+        rest.len() >= MAX_REVISIONS || (rest.len() >= MIN_REVISIONS && rest.rev().any(|it| it.has_put))
     }
 
-    /// The revision at which a watch must begin. `None` if the revisions from `compacted` on are no
-    /// evidence.
+    /// The revision at which a watch must begin to repeat the witness, if etcd has only the
+    /// revisions from `compacted` on. `None` if those include no put of the witness, and so prove
+    /// nothing.
     pub(crate) fn start(&self, compacted: i64) -> Option<i64> {
         let mut available = self.0.iter().filter(|it| it.revision >= compacted).peekable();
         let first = available.peek()?.revision;
@@ -73,9 +74,10 @@ fn fingerprint(revision: i64, changes: &[Change]) -> Fingerprint {
     for Change { key, value, lease } in changes {
         hash.update(key.len().to_be_bytes());
         hash.update(key);
+        // A delete gets an impossible length, so that it differs from a put of an empty value.
         hash.update(value.as_ref().map_or(usize::MAX, bytes::Bytes::len).to_be_bytes());
         hash.update(value.as_deref().unwrap_or_default());
-        // The TTL is unknown once the lease has expired.
+        // Only the lease's ID is hashed, because its TTL is unknown once it has expired.
         hash.update(lease.map_or(0, |lease| lease.id).to_be_bytes());
     }
 

@@ -21,16 +21,18 @@ const CHUNK_SIZE: usize = 256 << 10;
 /// Chunks that wait between the download, the decryption and the caller.
 const QUEUE_LENGTH: usize = 4;
 
-/// The output of the encryption, which the encryptor does not give access to.
+/// The encrypted bytes that wait for their upload. The buffer is shared, because the encryptor owns
+/// its writer and gives no access to it.
 #[derive(Clone, Default)]
 struct Pending(Arc<Mutex<Vec<u8>>>);
 
 impl Pending {
-    /// Removes a full part or, with `rest`, whatever is left. Some stores require equal parts.
-    fn take(&self, rest: bool) -> Option<Vec<u8>> {
+    /// Removes a full part. Only with `is_last` does it remove a shorter one, because some stores
+    /// require equal parts.
+    fn take(&self, is_last: bool) -> Option<Vec<u8>> {
         let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let size = bytes.len().min(PART_SIZE);
-        let is_ready = size == PART_SIZE || (rest && size > 0);
+        let is_ready = size == PART_SIZE || (is_last && size > 0);
         if !is_ready {
             return None;
         }
@@ -52,6 +54,7 @@ impl Write for Pending {
 
 /// An upload that is aborted when it is dropped, because S3 charges for abandoned parts.
 struct Parts {
+    /// `None` once the upload is complete.
     upload: Option<Box<dyn MultipartUpload>>,
     pending: Pending,
     object: String,
@@ -59,6 +62,7 @@ struct Parts {
 }
 
 impl Parts {
+    /// Uploads all full parts. With `is_last`, also uploads the rest and completes the object.
     async fn send(&mut self, is_last: bool) -> Result<(), StoreError> {
         let failed = |error| StoreError::request("write", self.object.clone(), &error);
         let Some(upload) = &mut self.upload else { return Ok(()) };
@@ -131,7 +135,8 @@ impl BaseWriter {
         if let Err(error) = store.verify_base(&timeline, &base, &identity).await {
             // After a denial, the snapshot stays to show when reads work again.
             if !error.is_denied() {
-                // Retention reports a store that denies deletes.
+                // A failed delete is ignored here, because retention reports a store that denies
+                // deletes.
                 drop(store.delete(&timeline, &[name.data_path()]).await);
             }
             return Err(error);

@@ -111,7 +111,8 @@ impl BaseManifest {
         timeline: &str,
         name: BaseName,
     ) -> Result<Option<Self>, u64> {
-        // The tag comes first, because a flipped bit can raise the number.
+        // The tag is checked first, so that a flipped bit in `format` counts as damage and not as a
+        // newer format.
         let Some(fields) = authentic_fields(json, key, timeline, &name.manifest_path()) else {
             return Ok(None);
         };
@@ -124,8 +125,10 @@ impl BaseManifest {
     }
 }
 
+/// The field of a manifest that holds the HMAC of its other fields.
 const TAG: &str = "tag";
 
+/// Returns the fields of a manifest without its tag. `None` if it is malformed or the tag is wrong.
 fn authentic_fields(json: &[u8], key: &DataKey, timeline: &str, path: &str) -> Option<serde_json::Value> {
     let mut fields: serde_json::Value = serde_json::from_slice(json).ok()?;
     let tag = fields.as_object_mut()?.remove(TAG)?;
@@ -278,6 +281,7 @@ impl Timeline {
     /// `None` if that bundle is damaged, because an earlier one may lack the keys.
     pub fn bundle_at(&self, revision: i64) -> Option<&BundleName> {
         let found = self.bundles.iter().rfind(|bundle| bundle.revision <= revision)?;
+        // A damaged bundle with other keys may have replaced the intact one before `revision`.
         let is_outdated = self
             .damaged_bundles()
             .any(|damaged| damaged >= *found && damaged.revision <= revision && damaged.id != found.id);
@@ -387,6 +391,7 @@ impl Timeline {
     /// and if the base has no key bundle.
     pub fn reach(&self, base: &Base) -> Option<Range> {
         let from = base.manifest.point;
+        // The period ends before the first revision without keys, if there is one.
         let without_keys = self.first_without_keys(from.revision).unwrap_or(i64::MAX);
         if without_keys == from.revision {
             return None;
@@ -399,7 +404,9 @@ impl Timeline {
             Some(name) if reached > from.revision => {
                 Point { revision: reached, time: name.until.max(from.time) }
             }
+            // The base's point is the only state so far.
             _ if reached == from.revision => from,
+            // The log ends before the base's point.
             _ => return None,
         };
 

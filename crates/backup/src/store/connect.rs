@@ -123,6 +123,8 @@ fn with_s3_bucket(builder: AmazonS3Builder, bucket: &str) -> Result<AmazonS3Buil
     Ok(builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint))
 }
 
+/// Returns `endpoint` with the bucket as the first label of its host name. `None` if `endpoint` is
+/// no URL with a domain name.
 fn virtual_host(endpoint: &str, bucket: &str) -> Option<String> {
     let mut url = Url::parse(endpoint).ok()?;
     let label = format!("{bucket}.");

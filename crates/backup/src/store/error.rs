@@ -113,8 +113,9 @@ impl StoreError {
         path_of(object)
     }
 
-    /// Like [`Self::lost_path`], and also for a base or a segment whose read has failed. A bad disk or
-    /// an archive tier gives such errors. A key bundle is left out, because no other has its content.
+    /// Like [`Self::lost_path`], and also for a base or a segment whose read has failed. A bad disk
+    /// or an archive tier gives such errors. A failed read of a key bundle does not count, because
+    /// no other object can replace that bundle.
     pub(crate) fn unreadable_path(&self) -> Option<&str> {
         self.failed_read().filter(|path| !path.contains("keys/")).or_else(|| self.lost_path())
     }
@@ -133,6 +134,8 @@ impl StoreError {
         matches!(self, Self::Request { fault: RequestFault::InvalidName, .. })
     }
 
+    /// Classifies a failed request, and shortens its reason. A read of an object that does not
+    /// exist becomes [`Self::Missing`].
     pub(crate) fn request(action: &'static str, object: String, error: &object_store::Error) -> Self {
         // Error responses are XML or JSON documents with line breaks.
         let reason = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
@@ -160,11 +163,11 @@ impl StoreError {
             RequestFault::Other
         };
 
-        // The text of object_store begins with the URL and the retries, and has the cause at its end.
-        let element = |name| Some(reason.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+        // The text of object_store begins with the URL and the retries, so only the cause is kept.
+        let code_and_message = xml_element(&reason, "Code").zip(xml_element(&reason, "Message"));
         let reason = if let Some(TransportError { server, source }) = transport {
             format!("{} for {server}", root_cause(source))
-        } else if let Some((code, text)) = element("Code").zip(element("Message")) {
+        } else if let Some((code, text)) = code_and_message {
             format!("{code}: {text}")
         } else {
             reason
@@ -172,6 +175,13 @@ impl StoreError {
 
         Self::Request { action, object, fault, reason }
     }
+}
+
+/// The text of the first XML element `name` in `document`.
+fn xml_element<'a>(document: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = document.split_once(&format!("<{name}>"))?;
+    let (text, _) = rest.split_once('<')?;
+    Some(text)
 }
 
 /// The folder and the file name with which the URL of an object ends.

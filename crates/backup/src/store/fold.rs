@@ -32,11 +32,14 @@ impl Fold {
         while let Some(revisions) = self.segments.try_next().await? {
             let mut changes = Vec::new();
             for revision in revisions.into_iter().rev() {
+                // Skips the revisions after the target, and those that an overlapping segment has
+                // already supplied.
                 let is_next = match self.next {
                     Some(next) => revision.number == next,
                     None => self.plan.includes(Point { revision: revision.number, time: revision.time }),
                 };
-                if is_next && revision.number > self.plan.base.name.start {
+                let is_in_base = revision.number <= self.plan.base.name.start;
+                if is_next && !is_in_base {
                     self.next = Some(revision.number - 1);
                     for change in revision.changes.into_iter().rev() {
                         if self.mark_seen(&change.key) {

@@ -40,6 +40,7 @@ impl Client {
             }
         }
 
+        // rustls calls every custom verifier dangerous. This one still verifies each certificate.
         let tls = ClientConfig::builder()
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(Verifier::new(certificates)?))
@@ -70,14 +71,17 @@ impl HttpService for Client {
         let response =
             http::Response::from(response).map(|body| HttpResponseBody::new(body.map_err(classify)));
 
-        let is_listing =
-            parts.uri.query().is_some_and(|query| query.split('&').any(|it| it == "list-type=2"));
-        if is_listing && response.status().is_success() {
+        if is_listing_request(&parts.uri) && response.status().is_success() {
             check_listing(response).await
         } else {
             Ok(response)
         }
     }
+}
+
+/// Whether `uri` requests S3's `ListObjectsV2`.
+fn is_listing_request(uri: &http::Uri) -> bool {
+    uri.query().is_some_and(|query| query.split('&').any(|it| it == "list-type=2"))
 }
 
 /// Rejects a response that does not list the objects of a bucket. `object_store` takes any XML
@@ -86,7 +90,7 @@ impl HttpService for Client {
 async fn check_listing(response: HttpResponse) -> Result<HttpResponse, HttpError> {
     let (parts, body) = response.into_parts();
     let body = body.bytes().await?;
-    // Some servers name the root element after the operation.
+    // S3's root element is `ListBucketResult`. Some servers name it after the operation instead.
     let text = String::from_utf8_lossy(&body);
     if ["ListBucket", "ListObjects"].iter().any(|root| text.contains(root)) {
         return Ok(HttpResponse::from_parts(parts, body.into()));
@@ -108,6 +112,7 @@ fn classify(error: reqwest::Error, server: &str) -> HttpError {
     // The query of a URL can hold an Azure SAS token.
     let error = error.without_url();
     if error.is_builder() {
+        // The request itself is invalid. `Unknown` is a kind that is not repeated.
         return HttpError::new_boxed(HttpErrorKind::Unknown, error_chain(&error).into());
     }
 

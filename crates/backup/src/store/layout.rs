@@ -4,7 +4,8 @@
 //! written with two different contents, so nothing depends on conditional writes. No name is the
 //! folder of another, which some S3 servers cannot store.
 //!
-//! The paths here lack the tag that ends each name in the store.
+//! In the store, each name ends with a tag that authenticates it. The paths here lack that tag.
+//! `docs/reference/backup-format.md` shows the complete layout.
 
 use std::fmt::{self, Write as _};
 
@@ -12,13 +13,14 @@ use sha2::{Digest as _, Sha256};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-const STREAM: &str = ".zst.age";
+// The suffixes of the objects' names.
+const SEGMENT: &str = ".zst.age";
 const BASE_DATA: &str = ".db.zst.age";
 const MANIFEST: &str = ".json";
 const BUNDLE: &str = ".age";
 /// The prefix of the second copy of a key bundle.
 const SPARE: &str = "spare-";
-/// The folders of both copies.
+/// The folders of the two copies of each key bundle.
 pub(crate) const BUNDLE_FOLDERS: [&str; 2] = ["keys", "spare-keys"];
 /// Appended to an object's name, it names the marker that excludes the object from restores.
 pub(crate) const DAMAGED: &str = ".damaged";
@@ -61,6 +63,7 @@ pub struct TimelineInfo {
 }
 
 impl TimelineInfo {
+    /// Returns `None` unless `folder` is spelled exactly as `Display` writes it.
     pub(crate) fn parse(folder: &str) -> Option<Self> {
         let [cluster, created, etcd_cluster_id, owner, tag] = fields(folder, '_')?;
         let info = Self {
@@ -71,11 +74,12 @@ impl TimelineInfo {
             tag: tag.to_owned(),
         };
 
-        // Messages name folders that anybody may have created.
+        // Anybody may have created the folder, and its name appears in messages.
         let is_printable = folder.bytes().all(|byte| byte.is_ascii_graphic());
         (is_printable && info.to_string() == folder).then_some(info)
     }
 
+    /// The part of the folder's name that the tag authenticates.
     pub(crate) fn without_tag(&self) -> String {
         let Self { cluster, created, etcd_cluster_id, owner, .. } = self;
         format!("{cluster}_{:013}_{etcd_cluster_id:016x}_{owner:016x}", milliseconds(*created))
@@ -136,7 +140,7 @@ impl SegmentName {
     pub fn path(&self) -> String {
         let from = milliseconds(self.from);
         let until = milliseconds(self.until);
-        format!("log/{:019}-{:019}-{from:013}-{until:013}{STREAM}", self.first, self.last)
+        format!("log/{:019}-{:019}-{from:013}-{until:013}{SEGMENT}", self.first, self.last)
     }
 
     fn parse(stem: &str) -> Option<Self> {
@@ -162,8 +166,8 @@ pub struct BundleName {
     pub id: String,
     /// The result of [`Self::checksum`]. etcd-backup cannot decrypt a bundle to verify it.
     pub sha256: String,
-    /// The number of the valid admin kubeconfigs. A restore needs it even from a bundle
-    /// that it cannot open.
+    /// The number that the valid admin kubeconfigs carry. It starts at 1, and a revocation raises it.
+    /// It is in the name because a restore needs it even from a bundle that it cannot open.
     pub admin_kubeconfig: u64,
 }
 
@@ -181,8 +185,9 @@ impl BundleName {
     /// The path in its timeline.
     pub fn path(&self) -> String {
         let Self { revision, time, id, sha256, admin_kubeconfig } = self;
-        let revoked = if *admin_kubeconfig > 1 { format!(".{admin_kubeconfig}") } else { String::new() };
-        format!("keys/{revision:019}-{:013}-{id}-{sha256}{revoked}{BUNDLE}", milliseconds(*time))
+        // The name omits the initial number, 1.
+        let number = if *admin_kubeconfig > 1 { format!(".{admin_kubeconfig}") } else { String::new() };
+        format!("keys/{revision:019}-{:013}-{id}-{sha256}{number}{BUNDLE}", milliseconds(*time))
     }
 
     /// The paths of both copies. With one copy, the loss of the newest bundle would look like keys
@@ -193,6 +198,7 @@ impl BundleName {
 
     fn parse(stem: &str) -> Option<Self> {
         let [revision, time, id, rest] = fields(stem, '-')?;
+        // A name without an admin kubeconfig number has the initial one.
         let (sha256, admin_kubeconfig) = rest.split_once('.').unwrap_or((rest, "1"));
         Some(Self {
             revision: parse_revision(revision)?,
@@ -238,7 +244,7 @@ pub(crate) enum ObjectName {
 impl ObjectName {
     /// Returns `None` for a path that this version would not write.
     pub(crate) fn parse(path: &str) -> Option<Self> {
-        // Both copies of a key bundle have the same name.
+        // The spare copy of a key bundle parses to the same name as the first copy.
         let path = path.strip_prefix(SPARE).filter(|rest| rest.starts_with("keys/")).unwrap_or(path);
 
         let name = match path.split_once('/')? {
@@ -246,7 +252,7 @@ impl ObjectName {
                 Some(stem) => Self::BaseData(BaseName::parse(stem)?),
                 None => Self::BaseManifest(BaseName::parse(file.strip_suffix(MANIFEST)?)?),
             },
-            ("log", file) => Self::Segment(SegmentName::parse(file.strip_suffix(STREAM)?)?),
+            ("log", file) => Self::Segment(SegmentName::parse(file.strip_suffix(SEGMENT)?)?),
             ("keys", file) => Self::Bundle(BundleName::parse(file.strip_suffix(BUNDLE)?)?),
             ("checkpoints", file) => Self::Checkpoint(Checkpoint::parse(file)?),
             _ => return None,
@@ -278,7 +284,7 @@ impl ObjectName {
 }
 
 fn parse_revision(text: &str) -> Option<i64> {
-    // The bound leaves room for arithmetic.
+    // The upper bound keeps sums such as `revision + 1` from overflowing.
     text.parse().ok().filter(|revision| (0..i64::MAX / 2).contains(revision))
 }
 

@@ -17,6 +17,7 @@ struct Summary {
     timeline: String,
     cluster: String,
     ranges: Vec<Range>,
+    /// Each gap follows the range with the same index.
     gaps: Vec<Gap>,
     /// The last revision of the log, if it is later than the last range.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -37,28 +38,32 @@ impl From<&Catalog> for Listing {
 impl Listing {
     /// Returns the text or the JSON document, ending with a line break.
     pub fn render(&self, json: bool) -> String {
-        // Only a time after the year 9999 fails, and names cannot hold one.
-        if json { serde_json::to_string_pretty(self).unwrap_or_default() + "\n" } else { self.to_string() }
+        if !json {
+            return self.to_string();
+        }
+        // Serializing fails only for a time after the year 9999, and names cannot hold one.
+        serde_json::to_string_pretty(self).unwrap_or_default() + "\n"
     }
 }
 
 impl Summary {
     fn of(timeline: &Timeline) -> Self {
         let ranges = timeline.ranges();
-        let restorable = ranges.last().map_or(0, |range| range.to.revision);
-        let logged = timeline.last_logged();
-        let sizes = timeline.bases.iter().map(|base| base.manifest.stored_size);
+        let last_restorable = ranges.last().map_or(0, |range| range.to.revision);
+        let last_logged = timeline.last_logged();
+        let base_sizes = timeline.bases.iter().map(|base| base.manifest.stored_size);
+        let segment_sizes = timeline.segments.iter().map(|segment| segment.size);
 
         Self {
             timeline: timeline.id.clone(),
             cluster: timeline.info.cluster.clone(),
             ranges,
             gaps: timeline.gaps(),
-            unreachable_revision: (logged > restorable).then_some(logged),
+            unreachable_revision: (last_logged > last_restorable).then_some(last_logged),
             bases: timeline.bases.iter().map(|base| base.manifest.point).collect(),
             segments: timeline.segments.len(),
             key_bundles: timeline.bundles.len(),
-            stored_bytes: sizes.chain(timeline.segments.iter().map(|segment| segment.size)).sum(),
+            stored_bytes: base_sizes.chain(segment_sizes).sum(),
             damaged: timeline.damaged.iter().map(|(path, _)| path.clone()).collect(),
         }
     }

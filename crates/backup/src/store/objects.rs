@@ -105,6 +105,7 @@ impl Store {
         Self { keys: vec![Arc::new(key.clone())], ..self }
     }
 
+    /// The position in `self.keys` of the data key that authenticates `timeline`.
     pub(crate) fn key_index(&self, timeline: &str) -> Result<usize, StoreError> {
         let found = self.keys.iter().position(|key| key.owns(timeline));
         found.ok_or_else(|| StoreError::NoKey { object: self.url.object(timeline) })
@@ -117,6 +118,7 @@ impl Store {
     /// The full name of an object below the store's prefix, including its tag.
     pub fn location(&self, timeline: &str, path: &str) -> Result<Path, StoreError> {
         if timeline == CLOCK_FOLDER {
+            // This folder is no timeline, so it has no key and its objects have no tag.
             return Ok(Path::from(format!("{timeline}/{path}")));
         }
         let tag = self.key(timeline)?.tag(Subject::Name(timeline, path));
@@ -132,7 +134,7 @@ impl Store {
         let found = self.objects.head(&self.location(CLOCK_FOLDER, &name)?).await;
         let found = found.map_err(|error| self.failed("read", CLOCK_FOLDER, &name, &error));
 
-        // Retention reports a store that denies deletes.
+        // A failed delete is ignored here, because retention reports a store that denies deletes.
         drop(self.delete(CLOCK_FOLDER, &[name]).await);
         Ok(SystemTime::from(found?.last_modified).into())
     }
@@ -145,13 +147,14 @@ impl Store {
             Err(error) => error,
         };
 
-        // The bundle counts as lost only if both copies are.
+        // If the spare is lost, the first error decides: the bundle is lost only if both copies are.
         match self.read_copy(timeline, name, &spare).await {
             Err(error) if error.lost_path().is_some() => Err(first_error),
             read => read,
         }
     }
 
+    /// Reads the copy of a key bundle at `path`, and checks it against the hash in its name.
     async fn read_copy(&self, timeline: &str, name: &BundleName, path: &str) -> Result<Vec<u8>, StoreError> {
         let bundle = self.read(timeline, path).await?;
         if BundleName::checksum(&bundle) != name.sha256 {
@@ -161,7 +164,8 @@ impl Store {
         Ok(bundle)
     }
 
-    /// Reads both copies of a key bundle. If only one is intact, returns the error of the other.
+    /// Reads both copies of a key bundle. Returns `None` if both are intact, and the error of the
+    /// lost copy if only one is. Fails if both are lost, or if a request fails.
     pub(crate) async fn verify_bundle(
         &self,
         timeline: &str,
@@ -171,6 +175,7 @@ impl Store {
             match self.read_copy(timeline, name, &path).await {
                 Ok(_) => {}
                 Err(error) if error.lost_path().is_some() => {
+                    // This fails unless a copy can still be read.
                     self.read_bundle(timeline, name).await?;
                     return Ok(Some(error));
                 }
@@ -188,7 +193,8 @@ impl Store {
         bundle: Bytes,
     ) -> Result<(), StoreError> {
         for path in name.copies() {
-            // Some stores lose an object if a client leaves while it overwrites the object.
+            // An intact copy is not written again. Some stores lose an object if the client
+            // disconnects while it overwrites that object.
             if self.read_copy(timeline, name, &path).await.is_ok() {
                 continue;
             }
@@ -204,8 +210,10 @@ impl Store {
         Ok(())
     }
 
-    /// Fails while an upload that could not be read back still exists and cannot be read. Another upload
-    /// would then only fill the store.
+    /// Fails if the store rejects a read of the object at `path`. A missing object passes.
+    ///
+    /// Callers check an upload that they could not read back before they repeat it. While reads
+    /// fail, another upload would only fill the store.
     pub(crate) async fn check_readable(&self, timeline: &str, path: &str) -> Result<(), StoreError> {
         match self.get(timeline, path).await {
             Ok(_) | Err(StoreError::Missing { .. }) => Ok(()),
@@ -287,7 +295,8 @@ impl Store {
             .then(|name| async move { (name.path(), self.read_bundle(id, name).await.map(drop)) });
         let mut results = std::pin::pin!(bundles.chain(bases).chain(segments.buffered(4)));
 
-        // A running etcd-backup deletes these segments at any time.
+        // These segments were merged into larger ones. A running etcd-backup deletes them at any
+        // time, so their absence is no damage.
         let merged: BTreeSet<_> =
             timeline.covers().flat_map(|(_, covered)| covered).map(|it| it.name.path()).collect();
 
@@ -309,6 +318,7 @@ impl Store {
         Ok(verification)
     }
 
+    /// Writes an object. A denied write succeeds if the object already has this content.
     pub(crate) async fn put(&self, timeline: &str, path: &str, content: Bytes) -> Result<(), StoreError> {
         let written = self.objects.put(&self.location(timeline, path)?, content.clone().into()).await;
         let Err(cause) = written else { return Ok(()) };
@@ -346,10 +356,12 @@ impl Store {
         Ok(chunks.concat())
     }
 
+    /// The URL of an object, for messages.
     pub(crate) fn object(&self, timeline: &str, path: &str) -> String {
         self.url.object(&format!("{timeline}/{path}"))
     }
 
+    /// The error of a failed request for an object. `action` is a verb, such as "read".
     pub(crate) fn failed(
         &self,
         action: &'static str,

@@ -142,8 +142,16 @@ pub enum PlanError {
     Incomplete { latest: Point, known: i64 },
 }
 
+impl PlanError {
+    /// Whether no usable base exists at or before the target, so that an earlier timeline may hold it.
+    fn is_before_any_base(&self) -> bool {
+        matches!(self, Self::BeforeStart { .. } | Self::NoBase { .. } | Self::Empty)
+    }
+}
+
 impl Catalog {
     /// The timelines of one cluster, oldest first. `source` is a cluster name or a timeline ID.
+    /// Without a `source`, the store must hold only one cluster.
     pub fn select(&self, source: Option<&str>) -> Result<Vec<&Timeline>, PlanError> {
         let all = self.timelines.iter().filter(|timeline| timeline.has_data());
         let mut clusters: Vec<_> = all.clone().map(|timeline| timeline.info.cluster.as_str()).collect();
@@ -168,41 +176,38 @@ impl Catalog {
     /// [`Target::Latest`] considers only the newest timeline, so that it never returns to an
     /// abandoned history unnoticed. The plan is rejected if an older timeline could be meant.
     pub fn plan(&self, source: Option<&str>, target: Target) -> Result<Plan, PlanError> {
-        let mut error = PlanError::Empty;
-        let mut error_is_final = false;
-        let mut older = self.select(source)?;
+        let selected = self.select(source)?;
         // A timeline with another data key is another cluster's, whatever times its names claim.
-        let has_several_keys = older.windows(2).any(|pair| pair[0].key_index != pair[1].key_index);
+        let has_several_keys = selected.windows(2).any(|pair| pair[0].key_index != pair[1].key_index);
 
-        while let Some(timeline) = older.pop() {
+        let mut errors = Vec::new();
+        for (index, &timeline) in selected.iter().enumerate().rev() {
+            let older = &selected[..index];
             match timeline.plan(target) {
                 Ok(_) if has_several_keys || older.iter().any(|it| it.competes_with(timeline, target)) => {
-                    let known: Vec<_> = self.select(source)?.into_iter().map(Timeline::describe).collect();
+                    let known: Vec<_> = selected.iter().copied().map(Timeline::describe).collect();
                     return Err(PlanError::AmbiguousTimeline { known: known.join("; ") });
                 }
-                Err(found) if target != Target::Latest => {
-                    // Report the error of the timeline that was running at the target.
-                    if !error_is_final {
-                        error_is_final =
-                            !matches!(found, PlanError::BeforeStart { .. } | PlanError::NoBase { .. });
-                        error = found;
-                    }
-                }
+                Err(error) if target != Target::Latest => errors.push(error),
                 planned => return planned,
             }
         }
-        Err(error)
+
+        // Report the error of the timeline that was running at the target, or else of the oldest.
+        let of_running = errors.iter().find(|error| !error.is_before_any_base());
+        Err(of_running.or(errors.last()).cloned().unwrap_or(PlanError::Empty))
     }
 
     /// Plans a restore in place of the control plane `cluster`, whose timelines have this `owner`.
     ///
-    /// The timeline of another owner may be that of a rehearsal, which has other data at the same time.
-    /// Only a revision from before the control plane's own backup selects such a timeline.
+    /// The timeline of another owner may come from a rehearsal, a trial restore under the same name
+    /// that has other data for the same times. Such a timeline is therefore used only if the target
+    /// is a revision, and that revision is from before the control plane's own backup.
     pub(crate) fn plan_own(&self, cluster: &str, owner: u64, target: Target) -> Result<Plan, PlanError> {
         let timelines = self.timelines.iter().filter(|it| it.info.owner == owner).cloned().collect();
         let own = Self { timelines };
         match own.plan(Some(cluster), target) {
-            Err(PlanError::BeforeStart { .. } | PlanError::NoBase { .. } | PlanError::Empty) => {}
+            Err(error) if error.is_before_any_base() => {}
             planned => return planned,
         }
 
@@ -223,15 +228,16 @@ impl Timeline {
     /// Rejects a restore of this timeline that would drop the work in one of the `current` timelines.
     /// `source` is the cluster name or timeline ID that the operator gave.
     ///
-    /// `accepted` must name the newest of them. The restore begins a newer one, so an entry that
-    /// stays in the values does not apply to the next restore.
+    /// To allow the loss, `accepted` must name the newest dropped timeline. The restore begins a newer
+    /// one, so an entry that stays in the values does not apply to the next restore.
     pub(crate) fn check_replaces<'a>(
         &self,
         current: impl IntoIterator<Item = &'a Self>,
         source: Option<&str>,
         accepted: &AcceptedChanges,
     ) -> Result<(), PlanError> {
-        // Settings that name this timeline were written after it began, as for a move back.
+        // An operator can name this timeline only after it has begun, as for a move back. That
+        // choice already passes over the timelines that had ended by then.
         let is_named = source == Some(&self.id);
         let newest_dropped = current
             .into_iter()
@@ -250,19 +256,20 @@ impl Timeline {
 
     /// Whether the timeline began before `time`, and has not been active since.
     fn ended_before(&self, time: OffsetDateTime) -> bool {
-        self.info.created < time && self.last_active() < Some(time)
+        self.info.created < time && self.last_active().is_none_or(|active| active < time)
     }
 
     /// Whether `target` could mean this timeline although a `newer` one holds it.
     ///
     /// A revision is ambiguous if both timelines hold it. Other targets are ambiguous unless
     /// `newer` looks like a restore of this timeline, which begins after its source has ended, and
-    /// at a higher revision. A drill under the same name fails the first condition.
+    /// at a higher revision. A rehearsal under the same name begins while its source still runs.
     fn competes_with(&self, newer: &Self, target: Target) -> bool {
         if matches!(target, Target::Revision(_)) {
             return self.plan(target).is_ok();
         }
-        self.last_active() > Some(newer.info.created) || self.highest_revision() > newer.highest_revision()
+        let overlaps = self.last_active().is_some_and(|active| active > newer.info.created);
+        overlaps || self.highest_revision() > newer.highest_revision()
     }
 
     fn describe(&self) -> String {
@@ -312,15 +319,21 @@ impl Timeline {
             return Err(PlanError::InGap { target, gap });
         }
 
-        // The log is uploaded in batches, so a bundle or an unfinished base may be ahead of it. A
-        // complete or damaged object that begins after the last restorable state means a loss.
-        let bases = self.bases.iter().map(|base| base.name.start);
-        let damaged = self.damaged.iter().map(|(_, revision)| *revision);
-        let known = bases.chain(damaged).fold(self.last_logged(), i64::max);
+        let known = self.expected_revision();
         if target == Target::Latest && known > latest.revision {
             return Err(PlanError::Incomplete { latest, known });
         }
         Ok(())
+    }
+
+    /// The revision that a restore of the latest state reaches unless objects were lost.
+    ///
+    /// Key bundles and unfinished bases do not count. The log is uploaded in batches, so they may be
+    /// ahead of it without any loss.
+    fn expected_revision(&self) -> i64 {
+        let bases = self.bases.iter().map(|base| base.name.start);
+        let damaged = self.damaged.iter().map(|(_, revision)| *revision);
+        bases.chain(damaged).fold(self.last_logged(), i64::max)
     }
 
     fn no_base(&self) -> PlanError {

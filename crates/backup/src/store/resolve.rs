@@ -61,15 +61,19 @@ impl Store {
             }
         }
 
-        // The next revision tells until when the state was current.
+        // A restore by time must know until when the state was current. The next revision tells
+        // that, and it may be in the next segment.
         let revision = resolved.point.revision;
+        let lacks_next_revision = revisions.last().is_none_or(|last| last.number <= revision);
         if matches!(plan.target, Target::Time(_))
-            && revisions.last().is_none_or(|last| last.number <= revision)
+            && lacks_next_revision
             && let Some(next) = timeline.chain(revision).first()
         {
             revisions.extend(self.read_segment(&timeline.id, next.name, identity).await?);
         }
 
+        // `not_before` is the time of a read that did not find its revision yet. Up to the next
+        // revision, each such read shows that etcd had nothing after `revision`, as a checkpoint does.
         let reads = revisions.iter().filter(|it| it.number <= revision + 1).map(|it| it.not_before);
         resolved.current_at = reads.chain(timeline.checkpoint_at(revision)).fold(current_at, Ord::max);
         Ok(resolved)

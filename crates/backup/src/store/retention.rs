@@ -36,8 +36,8 @@ pub(crate) fn oldest_needed(timeline: &Timeline, cutoff: OffsetDateTime) -> Opti
 }
 
 /// Returns what can be deleted while every state from `cutoff` on stays restorable. The log from
-/// the revision `kept` on stays too.
-pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) -> Option<Expired> {
+/// the revision `keep_from` on stays too. Returns `None` if there is nothing to delete.
+pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, keep_from: i64) -> Option<Expired> {
     let base = oldest_needed(timeline, cutoff)?;
     let start = base.name.start;
     let mut paths = Vec::new();
@@ -49,7 +49,7 @@ pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) ->
     }
 
     // The snapshot contains every revision up to `start`.
-    let last_unneeded = start.min(kept - 1);
+    let last_unneeded = start.min(keep_from - 1);
     let unneeded = timeline.segments.iter().filter(|segment| segment.name.last <= last_unneeded);
     paths.extend(unneeded.take(MAX_DELETES).map(|segment| segment.name.path()));
 
@@ -59,15 +59,18 @@ pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) ->
 
     // The remaining states use the bundle at `start` or a later one. The time counts too: the daily
     // copy of a bundle has an old revision, but a bucket may still lock it as a young object.
-    let first_bundle = timeline.bundle_at(start);
-    let bundles = timeline.bundles.iter().take_while(|it| Some(*it) < first_bundle && it.time <= cutoff);
-    paths.extend(bundles.flat_map(BundleName::copies));
+    // Without a usable bundle at `start`, all bundles stay.
+    let bundle_at_start = timeline.bundle_at(start);
+    if let Some(needed) = bundle_at_start {
+        let bundles = timeline.bundles.iter().take_while(|it| *it < needed && it.time <= cutoff);
+        paths.extend(bundles.flat_map(BundleName::copies));
+    }
 
     // Damage up to `start` affects no remaining state. A key bundle is the exception: until a later
     // bundle covers the base, the marker keeps restores from using older keys.
     for (path, _) in timeline.damaged.iter().filter(|(_, revision)| *revision <= start) {
         let is_bundle = matches!(ObjectName::parse(path), Some(ObjectName::Bundle(_)));
-        if !is_bundle || first_bundle.is_some() {
+        if !is_bundle || bundle_at_start.is_some() {
             paths.extend(with_marker(path));
         }
     }
@@ -129,10 +132,12 @@ fn leads_to(timeline: &TimelineInfo, known: &TimelineInfo) -> bool {
     timeline.owner == known.owner && timeline.created <= known.created
 }
 
-/// All paths of `old`, if it had ended when `current` began. A timeline that went on belongs to a
-/// control plane of which `current` is only a clone.
+/// The paths to delete from `old`: all of them, but at most [`MAX_DELETES`] segments.
+///
+/// Returns no path if `old` was still active after `current` began. It then belongs to a control
+/// plane of which `current` is only a clone.
 pub(crate) fn ended(old: &Timeline, current: &TimelineInfo) -> Vec<String> {
-    if old.last_active() > Some(current.created) {
+    if old.last_active().is_some_and(|active| active > current.created) {
         return Vec::new();
     }
 

@@ -9,11 +9,14 @@ use time::OffsetDateTime;
 
 use crate::store::layout::{DAMAGED, ObjectName};
 use crate::store::{
-    Base, BaseManifest, BaseName, Catalog, Listing, Segment, Store, StoreError, Timeline, TimelineInfo,
+    Base, BaseManifest, BaseName, Catalog, Checkpoint, Listing, Segment, Store, StoreError, Timeline,
+    TimelineInfo,
 };
 
-/// The most replaced segments or checkpoints that a timeline holds. A store that denies deletes
-/// gains up to 43,200 a day, and a round of maintenance replaces 1,800.
+/// The most replaced segments or checkpoints that a [`Timeline`] holds in memory. A segment is
+/// replaced by a larger one that contains it, and a checkpoint by a later one at its revision.
+///
+/// A store that denies deletes gains up to 43,200 a day, and a round of maintenance replaces 1,800.
 pub(crate) const MAX_REPLACED: usize = 10_000;
 
 impl Store {
@@ -24,16 +27,16 @@ impl Store {
     /// hide the latest state, the highest revision or a revocation.
     pub async fn catalog(&self) -> Result<Catalog, StoreError> {
         let mut timelines = Vec::new();
-        let mut denied = None;
+        let mut first_denied = None;
         for info in self.timelines().await? {
-            let (timeline, error) = self.list(info, &mut |_, _| ()).await?;
-            denied = denied.or(error);
+            let Scanned { timeline, denied } = self.list(info, &mut |_, _| ()).await?;
+            first_denied = first_denied.or(denied);
             if timeline.has_data() || !timeline.bundles.is_empty() {
                 timelines.push(timeline);
             }
         }
 
-        if let Some(error) = denied
+        if let Some(error) = first_denied
             && timelines.iter().all(|timeline| timeline.bases.is_empty())
         {
             return Err(error);
@@ -41,7 +44,8 @@ impl Store {
         Ok(Catalog { timelines })
     }
 
-    /// Returns the output of `pilothouse backup list`. The text also names the folders that do not count.
+    /// Returns the output of `pilothouse backup list`. The text, unlike the JSON, also names the
+    /// folders that no key authenticates.
     pub async fn describe(&self, json: bool) -> Result<String, StoreError> {
         let mut parts = vec![Listing::from(&self.catalog().await?).render(json)];
         if !json {
@@ -86,19 +90,20 @@ impl Store {
         info: TimelineInfo,
         mut visit: impl FnMut(&str, OffsetDateTime),
     ) -> Result<Timeline, StoreError> {
-        let (timeline, denied) = self.list(info, &mut visit).await?;
+        let Scanned { timeline, denied } = self.list(info, &mut visit).await?;
         denied.map_or(Ok(timeline), Err)
     }
 
-    /// Also returns the error of a manifest to which access was denied.
+    /// Builds a timeline from the names of its objects and from its manifests.
     async fn list(
         &self,
         info: TimelineInfo,
         visit: &mut impl FnMut(&str, OffsetDateTime),
-    ) -> Result<(Timeline, Option<StoreError>), StoreError> {
+    ) -> Result<Scanned, StoreError> {
         let mut names = self.names(&info, BTreeSet::new(), visit).await?;
         if names.has_dropped && !names.damaged.is_empty() {
-            // A dropped segment may be the only intact copy of a damaged one.
+            // A segment that was left out as replaced is needed if its replacement is damaged. List
+            // again, with the damaged ones known from the start.
             names = self.names(&info, names.damaged, visit).await?;
         }
         let Names { mut timeline, mut snapshots, manifests, mut damaged, .. } = names;
@@ -125,17 +130,19 @@ impl Store {
                 Some(manifest) if snapshot_size == Some(manifest.stored_size) => {
                     timeline.add_base(Base { name, manifest });
                 }
+                // The snapshot is missing, or has another size.
                 Some(_) => drop(damaged.insert(name.data_path())),
                 None => drop(damaged.insert(name.manifest_path())),
             }
         }
 
+        // The remaining snapshots have no manifest.
         timeline.unfinished = snapshots.into_keys().collect();
         damaged.extend(lost_bundles(&timeline));
         for path in damaged {
             timeline.add_damaged(&path);
         }
-        Ok((timeline, denied))
+        Ok(Scanned { timeline, denied })
     }
 
     /// Collects the authenticated names in a timeline, without the segments that are known as `damaged`.
@@ -177,6 +184,13 @@ impl Store {
     }
 }
 
+/// The result of listing one timeline.
+struct Scanned {
+    timeline: Timeline,
+    /// The error of a manifest to which access was denied. Its base counts as damaged.
+    denied: Option<StoreError>,
+}
+
 /// The objects of a timeline, before its manifests are read.
 struct Names {
     timeline: Timeline,
@@ -197,6 +211,7 @@ impl Names {
             Some(ObjectName::Segment(name)) => self.timeline.segments.push(Segment { name, size }),
             Some(ObjectName::Bundle(name)) => self.timeline.add_bundle(name),
             Some(ObjectName::Checkpoint(name)) => self.timeline.checkpoints.push(name),
+            // The path is the marker of a damaged object, or is unknown and ignored.
             None => self.damaged.extend(path.strip_suffix(DAMAGED).map(str::to_owned)),
         }
     }
@@ -212,16 +227,26 @@ impl Names {
         self.has_dropped |= !dropped.is_empty();
 
         timeline.checkpoints.sort_unstable();
-        let mut replaced = 0;
-        timeline.checkpoints.dedup_by(|later, earlier| {
-            replaced += usize::from(later.revision == earlier.revision);
-            let is_dropped = later.revision == earlier.revision && replaced > MAX_REPLACED;
-            if is_dropped {
-                *earlier = *later;
-            }
-            is_dropped
-        });
+        trim_checkpoints(&mut timeline.checkpoints);
     }
+}
+
+/// Keeps the last of the `sorted` checkpoints at each revision, and the first [`MAX_REPLACED`] others.
+fn trim_checkpoints(sorted: &mut Vec<Checkpoint>) {
+    let mut replaced = 0;
+    sorted.dedup_by(|later, earlier| {
+        if later.revision != earlier.revision {
+            return false;
+        }
+        replaced += 1;
+        if replaced <= MAX_REPLACED {
+            return false;
+        }
+
+        // `dedup_by` removes the later entry, but the earlier checkpoint is the one to drop.
+        *earlier = *later;
+        true
+    });
 }
 
 /// The paths of the key bundles that a base names, and that neither exist nor were replaced.
@@ -233,5 +258,7 @@ fn lost_bundles(timeline: &Timeline) -> Vec<String> {
 /// Whether a restore would find no keys, or older ones, in the place of the bundle at `path`.
 fn is_lost_bundle(timeline: &Timeline, path: &str) -> bool {
     let Some(ObjectName::Bundle(name)) = ObjectName::parse(path) else { return false };
-    timeline.bundle_at(name.revision).is_none_or(|found| found.id != name.id && *found < name)
+    let Some(found) = timeline.bundle_at(name.revision) else { return true };
+    let has_same_keys = found.id == name.id;
+    !has_same_keys && *found < name
 }

@@ -15,7 +15,9 @@ pub(crate) const MAX_SEGMENT_SIZE: usize = 2 << 20;
 /// zstd's fastest regular level, which needs about 1 MiB of memory.
 pub(crate) const COMPRESSION_LEVEL: i32 = 1;
 
+/// The first bytes of a segment. The three digits are the version of the format.
 const MAGIC: &[u8] = b"PHLOG002";
+// The byte after the key of a change, which tells the kind of the change.
 const DELETE: u8 = 0;
 const PUT: u8 = 1;
 const PUT_WITH_LEASE: u8 = 2;
@@ -83,7 +85,8 @@ impl SegmentBuilder {
         self.encoded.len() >= MAX_SEGMENT_SIZE
     }
 
-    /// Appends the revision that follows the last one. Its time is raised to that of the last one.
+    /// Appends the revision that follows the last one. If the clock went back, it gets the time of
+    /// the last one, so that times never decrease within a segment.
     pub(crate) fn push(&mut self, revision: &Revision) {
         let number = revision.number;
         let time = whole_milliseconds(revision.time);
@@ -154,7 +157,7 @@ pub(crate) fn open(
     let plain = decode(content, identity).map_err(|error| damaged(error.to_string()))?;
 
     if let Some(found) = format_of(&plain)
-        && Some(found) > format_of(MAGIC)
+        && format_of(MAGIC).is_none_or(|supported| found > supported)
     {
         return Err(StoreError::Newer { object: object.to_owned(), found });
     }
@@ -184,11 +187,12 @@ fn fits_name(revisions: &[Revision], name: SegmentName) -> bool {
         && revisions.last().is_some_and(|last| last.time == name.until)
 }
 
-/// The number with which the magic bytes end.
+/// The format version in the magic bytes with which `plain` begins. `None` if it has none.
 fn format_of(plain: &[u8]) -> Option<u64> {
     str::from_utf8(plain.strip_prefix(b"PHLOG")?.get(..3)?).ok()?.parse().ok()
 }
 
+/// Reads what [`SegmentBuilder`] has encoded. Returns `None` for malformed or truncated input.
 fn parse(mut input: Bytes) -> Option<Vec<Revision>> {
     if !input.starts_with(MAGIC) {
         return None;

@@ -16,7 +16,9 @@ use crate::store::open_error::OpenError;
 
 #[derive(Debug)]
 pub(crate) struct Verifier {
+    /// Verifies every certificate that is not itself in `trusted`.
     chains: Arc<WebPkiServerVerifier>,
+    /// The certificates in the operator's CA file.
     trusted: Vec<CertificateDer<'static>>,
 }
 
@@ -47,7 +49,13 @@ fn check_trusted(der: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime)
         return Err(CertificateError::Expired.into());
     }
 
-    if !certificate.extended_key_usage().is_ok_and(|usage| usage.is_none_or(|it| it.value.server_auth)) {
+    let is_for_servers = match certificate.extended_key_usage() {
+        Ok(Some(usage)) => usage.value.server_auth,
+        // A certificate without this extension is valid for every purpose.
+        Ok(None) => true,
+        Err(_) => false,
+    };
+    if !is_for_servers {
         return Err(CertificateError::InvalidPurpose.into());
     }
 

@@ -78,6 +78,7 @@ impl FromStr for StoreUrl {
 
 impl Location {
     fn parse(text: &str) -> Result<Self, String> {
+        // Text without a scheme is a path. Empty text goes on to fail as a URL.
         if !text.is_empty() && !text.contains(":/") {
             return Ok(Self::Directory(text.into()));
         }
@@ -112,7 +113,8 @@ impl Location {
     }
 }
 
-/// Rejects the options that `object_store` would ignore or misread.
+/// Returns the options in the query as names and values. Rejects those that `object_store` would
+/// ignore or misread.
 fn parse_options(provider: Provider, url: &Url) -> Result<Vec<(String, String)>, String> {
     let mut options = BTreeMap::new();
     for (name, text) in url.query_pairs().into_owned() {

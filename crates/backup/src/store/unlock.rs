@@ -14,6 +14,13 @@ use crate::store::{Store, StoreError, Timeline};
 /// at most 256 KiB.
 const MAX_BUNDLE_BYTES: u64 = 2 << 20;
 
+/// A timeline for which no data key was found.
+struct Unopened {
+    id: String,
+    /// The failed request, if any. Without one, no bundle in the folder gave a key that fits.
+    error: Option<StoreError>,
+}
+
 impl Store {
     /// Adds the data key of each cluster with a key bundle that `operator` opens.
     ///
@@ -25,17 +32,19 @@ impl Store {
             if self.key(&id).is_err() {
                 match self.find_key(&id, operator).await {
                     Ok(Some(key)) => self.keys.push(key.into()),
-                    other => unopened.push((id, other.err())),
+                    Ok(None) => unopened.push(Unopened { id, error: None }),
+                    Err(error) => unopened.push(Unopened { id, error: Some(error) }),
                 }
             }
         }
 
         // The bundles of a later timeline may have had the key.
-        unopened.retain(|(id, _)| self.key(id).is_err());
-        let Some((example, _)) = unopened.last() else { return Ok(self) };
+        unopened.retain(|timeline| self.key(&timeline.id).is_err());
+        let Some(newest_unopened) = unopened.last() else { return Ok(self) };
 
-        // One archived or planted timeline must not block the others.
-        for error in unopened.iter().filter_map(|(_, error)| error.as_ref()) {
+        // One timeline must not block the others because it is archived, or because an attacker has
+        // planted it. Any other error may be an outage that hides a key.
+        for error in unopened.iter().filter_map(|timeline| timeline.error.as_ref()) {
             let is_archived_or_planted = error.is_denied() || error.is_invalid_name();
             if self.keys.is_empty() || !is_archived_or_planted {
                 return Err(error.clone());
@@ -43,13 +52,16 @@ impl Store {
         }
 
         if self.keys.is_empty() {
-            return Err(StoreError::NoKey { object: self.url.object(example) });
+            return Err(StoreError::NoKey { object: self.url.object(&newest_unopened.id) });
         }
         Ok(self)
     }
 
     /// Fails if a folder without a known key claims to be newer than the `selected` timelines, unless
-    /// `source` is a timeline's ID. A reinstallation for another recipient looks like a planted folder.
+    /// `source` is a timeline's ID.
+    ///
+    /// Such a folder may be forged, or may be the latest backup, written for another age recipient.
+    /// The two look alike, so the operator must choose.
     pub async fn check_newest(&self, selected: &[&Timeline], source: Option<&str>) -> Result<(), StoreError> {
         let Some(newest) = selected.last() else { return Ok(()) };
         if source == Some(&newest.id) {
@@ -64,9 +76,12 @@ impl Store {
         }
     }
 
+    /// Searches the key bundles of `timeline` for its data key. A failed read is reported only if no
+    /// other bundle has the key.
+    ///
     /// A key counts only if it fits the tag in the timeline's name, so it does not matter who stored it.
     async fn find_key(&self, timeline: &str, operator: &Identity) -> Result<Option<DataKey>, StoreError> {
-        let mut result = Ok(None);
+        let mut last_error = None;
         for folder in BUNDLE_FOLDERS {
             let mut listing = self.objects.list(Some(&Path::from(format!("{timeline}/{folder}"))));
             while let Some(object) =
@@ -75,13 +90,15 @@ impl Store {
                 match self.read_key(&object.location, operator).await {
                     Ok(Some(key)) if key.owns(timeline) => return Ok(Some(key)),
                     Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
-                    Err(error) => result = Err(self.failed("read", timeline, folder, &error)),
+                    Err(error) => last_error = Some(self.failed("read", timeline, folder, &error)),
                 }
             }
         }
-        result
+        last_error.map_or(Ok(None), Err)
     }
 
+    /// Returns `None` unless the object is a key bundle that `operator` opens. Anybody may have stored
+    /// the object, so other content is no error.
     async fn read_key(&self, path: &Path, operator: &Identity) -> object_store::Result<Option<DataKey>> {
         let response = self.objects.get(path).await?;
         if response.meta.size > MAX_BUNDLE_BYTES {

@@ -9,7 +9,8 @@ pub struct FileIdentity {
     device: u64,
     inode: u64,
     size: u64,
-    modified: (i64, i64),
+    modified_seconds: i64,
+    modified_nanoseconds: i64,
 }
 
 impl FileIdentity {
@@ -21,7 +22,8 @@ impl FileIdentity {
             device: metadata.dev(),
             inode: metadata.ino(),
             size: metadata.size(),
-            modified: (metadata.mtime(), metadata.mtime_nsec()),
+            modified_seconds: metadata.mtime(),
+            modified_nanoseconds: metadata.mtime_nsec(),
         })
     }
 }

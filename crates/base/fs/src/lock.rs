@@ -73,6 +73,7 @@ impl FileLock {
             Err(error) => return Err(FileError::io("open the lock", path, error)),
         };
         match file.try_lock_shared() {
+            // No process holds the lock. Closing the file releases this shared one.
             Ok(()) => Ok(None),
             Err(TryLockError::WouldBlock) => Ok(read_holder(&mut file)),
             Err(TryLockError::Error(error)) => Err(FileError::io("lock", path, error)),
@@ -80,6 +81,7 @@ impl FileLock {
     }
 }
 
+/// Reads the process ID in a lock file. `None` if it is unreadable, or not written yet.
 fn read_holder(file: &mut File) -> Option<u32> {
     // A process ID has at most ten digits.
     let mut text = String::new();

@@ -16,7 +16,8 @@ pub fn is_on_root_mount(path: &Path) -> bool {
     !is_below_a_mount(&existing, &table)
 }
 
-/// Returns whether something is mounted at exactly `path`.
+/// Returns whether something is mounted at exactly `path`. Returns `false` if the path or the
+/// mount table cannot be read.
 pub(crate) fn is_mount_point(path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return false };
     let Ok(table) = fs::read_to_string(MOUNT_TABLE) else { return false };
@@ -28,7 +29,8 @@ fn is_below_a_mount(path: &Path, table: &str) -> bool {
     mount_points(table).any(|mounted| mounted != Path::new("/") && path.starts_with(mounted))
 }
 
-/// The mount point is the fifth field of a line, and has spaces in octal (proc(5)).
+/// Returns the mount points in `table`. Each is the fifth field of its line, in which a space is
+/// written in octal (proc(5)).
 fn mount_points(table: &str) -> impl Iterator<Item = PathBuf> {
     let fields = table.lines().filter_map(|line| line.split(' ').nth(4));
     fields.map(|field| PathBuf::from(field.replace("\\040", " ")))

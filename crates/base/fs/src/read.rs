@@ -44,6 +44,7 @@ fn open(path: &Path) -> Result<File, FileError> {
 fn read_opened(file: &File, path: &Path, limit: u64) -> Result<Vec<u8>, FileError> {
     // An empty buffer would grow from 32 bytes, with one system call per step.
     let mut content = Vec::with_capacity(4096);
+    // One more byte tells a file that is too large from one of exactly `limit` bytes.
     file.take(limit.saturating_add(1))
         .read_to_end(&mut content)
         .map_err(|error| FileError::io("read", path, error))?;
@@ -53,6 +54,7 @@ fn read_opened(file: &File, path: &Path, limit: u64) -> Result<Vec<u8>, FileErro
     Ok(content)
 }
 
+/// Fails if the group or other users have access. `wanted` is the mode that the error recommends.
 #[expect(clippy::verbose_bit_mask, reason = "permission bits are read in octal")]
 fn check_private(path: &Path, metadata: &Metadata, wanted: u32) -> Result<(), FileError> {
     let mode = metadata.permissions().mode() & 0o7777;

@@ -24,7 +24,8 @@ pub(crate) fn parent(path: &Path) -> &Path {
 }
 
 /// Locks the parent directory of `target` and removes the leftovers of crashed writers. Blocks
-/// while another writer holds the lock, which lasts for one write.
+/// while another writer holds the lock, which lasts for one write. Dropping the returned file
+/// releases the lock.
 pub(crate) fn begin(target: &Path) -> Result<File, FileError> {
     let directory = parent(target);
     let lock = File::open(directory)
@@ -42,6 +43,8 @@ pub(crate) fn fresh_name(target: &Path) -> PathBuf {
     parent(target).join(name)
 }
 
+/// Removes the staged entries of `target`.
+///
 /// Ignores errors, because the write that follows runs into the same ones and reports them.
 fn remove_leftovers(target: &Path) {
     let prefix = prefix(target);
@@ -49,12 +52,13 @@ fn remove_leftovers(target: &Path) {
     for entry in entries.flatten() {
         if entry.file_name().as_encoded_bytes().starts_with(prefix.as_encoded_bytes()) {
             let path = entry.path();
-            let directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
-            let _gone = if directory { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
+            let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
+            let _gone = if is_directory { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
         }
     }
 }
 
+/// The start of every staged name of `target`: `.NAME.staged-`.
 fn prefix(target: &Path) -> OsString {
     let mut name = OsString::from(".");
     name.push(target.file_name().unwrap_or_default());

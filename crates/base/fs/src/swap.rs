@@ -1,7 +1,7 @@
 //! Atomic replacement of a directory, so that readers never see a missing or partial file.
 //!
-//! The old directory is removed immediately, because fsnotify watches its inode and fires only on
-//! its removal.
+//! The old directory is removed immediately. Go programs watch its inode with fsnotify, which fires
+//! only on that removal.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
@@ -19,7 +19,7 @@ pub fn replace_directory(path: &Path, files: &[(String, Vec<u8>)]) -> Result<(),
     let staged = staging::fresh_name(path);
 
     let built = build(&staged, files).and_then(|()| exchange(&staged, path));
-    // After the exchange the staged name holds the old directory, or nothing.
+    // The staged name now holds the old directory, nothing, or the new one after a failure.
     let removed = match fs::remove_dir_all(&staged) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             Err(FileError::io("remove the old directory", &staged, error))
@@ -28,7 +28,9 @@ pub fn replace_directory(path: &Path, files: &[(String, Vec<u8>)]) -> Result<(),
     };
 
     built?;
-    removed.and(commit(path))
+    // The new directory is in place, so it is committed even if the old one remains.
+    let committed = commit(path);
+    removed.and(committed)
 }
 
 /// Atomically creates a directory (0700) with `files` (0600), unless `path` is a non-empty
@@ -52,6 +54,7 @@ pub fn create_directory_once(path: &Path, files: &[(String, Vec<u8>)]) -> Result
     Ok(true)
 }
 
+/// Creates the directory `staged` with `files`, and syncs it.
 fn build(staged: &Path, files: &[(String, Vec<u8>)]) -> Result<(), FileError> {
     DirBuilder::new()
         .mode(0o700)
@@ -66,9 +69,11 @@ fn build(staged: &Path, files: &[(String, Vec<u8>)]) -> Result<(), FileError> {
     sync_directory(staged)
 }
 
+/// Moves `staged` to `path`, atomically if the file system allows that.
 fn exchange(staged: &Path, path: &Path) -> Result<(), FileError> {
     match rename_exchange(staged, path) {
         Ok(()) => Ok(()),
+        // `path` does not exist yet, so there is nothing to exchange.
         Err(Errno::ENOENT) => fs::rename(staged, path).map_err(|error| FileError::io("replace", path, error)),
         // Some network file systems lack RENAME_EXCHANGE. There the path is briefly missing, but
         // never partially filled.

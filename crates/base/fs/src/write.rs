@@ -43,7 +43,8 @@ pub fn copy_private(path: &Path, source: &mut dyn Read) -> Result<u64, FileError
     commit(path).map(|()| size)
 }
 
-/// Keeps the disk busy during the copy. Linux would otherwise leave gigabytes to the final sync.
+/// Copies `source` into `file`, and returns the size in bytes. A second thread syncs the file
+/// meanwhile, because Linux would otherwise leave gigabytes to the final sync.
 fn copy_while_syncing(source: &mut dyn Read, file: &File) -> io::Result<u64> {
     std::thread::scope(|scope| {
         let (request_sync, requests) = std::sync::mpsc::sync_channel(1);
@@ -63,7 +64,8 @@ fn copy_while_syncing(source: &mut dyn Read, file: &File) -> io::Result<u64> {
 
         output.flush()?;
         drop(request_sync);
-        // Linux reports a failed write to only one sync.
+        // Linux reports a failed write to only one sync, so the caller's final sync would miss an
+        // error that the thread has received.
         syncer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         Ok(size)
     })
@@ -130,6 +132,7 @@ pub(crate) fn create_file(path: &Path, mode: u32) -> io::Result<File> {
     Ok(file)
 }
 
+/// Writes `bytes` and syncs the file.
 pub(crate) fn fill(mut file: &File, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)?;
     file.sync_all()

@@ -13,11 +13,12 @@ pub struct Image {
     pub tag: &'static str,
 }
 
-/// kubeadm 1.37.2 installs it: `cmd/kubeadm/app/constants/constants.go`.
+/// The cluster's DNS server, as kubeadm 1.37.2 installs it: `cmd/kubeadm/app/constants/constants.go`.
 pub const CORE_DNS: Image = Image { repository: "registry.k8s.io/coredns/coredns", tag: "v1.14.6" };
-/// Kubernetes 1.37.2 names it in `cluster/gce/addons/konnectivity-agent/konnectivity-agent-ds.yaml`.
+/// The konnectivity agent, as Kubernetes 1.37.2 names it in
+/// `cluster/gce/addons/konnectivity-agent/konnectivity-agent-ds.yaml`.
 pub const KONNECTIVITY_AGENT: Image =
     Image { repository: "registry.k8s.io/kas-network-proxy/proxy-agent", tag: "v0.36.0" };
-/// The Docker Official Image of a long-term branch, for which Docker Hub lists 3.2.27. The tag
-/// follows the patch releases.
+/// The Docker Official Image of a long-term `haproxy` branch, for which Docker Hub lists 3.2.27. The
+/// tag follows the patch releases.
 pub const HAPROXY: Image = Image { repository: "docker.io/library/haproxy", tag: "3.2-alpine" };

@@ -16,11 +16,11 @@ pub const NODE_AUTHORITY: &str = "pilothouse.io/certificate-authority";
 pub const NODE_API_ADDRESS: &str = "pilothouse.io/api-address";
 /// The annotation with which `pilothouse fence` keeps a release from starting.
 pub const FENCE: &str = "pilothouse.io/fence";
-/// The label on the workloads of a release with the value `paused`.
+/// The label on the workloads of a release whose Helm value `paused` is set.
 pub const PAUSED: &str = "pilothouse.io/paused";
-/// The annotation on etcd's StatefulSet with the value `etcd.version`.
+/// The annotation on etcd's StatefulSet that holds the Helm value `etcd.version`.
 pub const ETCD_VERSION: &str = "pilothouse.io/etcd-version";
-/// The annotation on etcd's StatefulSet that names the Job that tries its template.
+/// The annotation on etcd's StatefulSet that names the preflight Job, which tests its Pod template.
 pub const PREFLIGHT_JOB: &str = "pilothouse.io/preflight-job";
 /// The value of [`NAME`] on every object of the Pilothouse chart.
 pub const CHART: &str = "hosted-control-plane";

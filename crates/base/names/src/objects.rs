@@ -34,22 +34,29 @@ impl ReleaseObjects {
 
     /// The inverse of [`Self::cluster_record`]. Returns `None` for a custom name.
     pub fn of_cluster_record(name: &str) -> Option<Self> {
-        name.strip_suffix(&Self::of("").cluster_record()).map(Self::of)
+        Self::of_object(name, Self::cluster_record)
     }
 
     /// The inverse of [`Self::version_record`]. Returns `None` for a custom name.
     pub fn of_version_record(name: &str) -> Option<Self> {
-        name.strip_suffix(&Self::of("").version_record()).map(Self::of)
+        Self::of_object(name, Self::version_record)
     }
 
     /// The inverse of [`Self::settings_record`]. Returns `None` for a custom name.
     pub fn of_settings_record(name: &str) -> Option<Self> {
-        name.strip_suffix(&Self::of("").settings_record()).map(Self::of)
+        Self::of_object(name, Self::settings_record)
     }
 
     /// The inverse of [`Self::restart_lease`]. Returns `None` for a custom name.
     pub fn of_restart_lease(name: &str, component: Component) -> Option<Self> {
-        name.strip_suffix(&Self::of("").restart_lease(component)).map(Self::of)
+        Self::of_object(name, |objects| objects.restart_lease(component))
+    }
+
+    /// Returns the release for which `name_of` gives `name`.
+    fn of_object(name: &str, name_of: impl FnOnce(&Self) -> String) -> Option<Self> {
+        // `name_of` must append a suffix to the release. An empty release then gives the suffix.
+        let suffix = name_of(&Self::of(""));
+        name.strip_suffix(&suffix).map(Self::of)
     }
 
     /// The release name.

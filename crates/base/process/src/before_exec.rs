@@ -87,7 +87,8 @@ impl Plan {
         if let Some(signal) = self.death_signal {
             self.step(Step::DeathSignal, nix::sys::prctl::set_pdeathsig(signal))?;
             if getppid() != self.parent {
-                // The parent died before the death signal was set.
+                // The parent died before the death signal was set. Exit with the code that a shell
+                // reports for that signal.
                 // SAFETY: `_exit` does not run the parent's exit handlers.
                 unsafe { libc::_exit(128 + signal as i32) };
             }
@@ -95,6 +96,7 @@ impl Plan {
         Ok(())
     }
 
+    /// Passes on the `result` of a step. If it is an error, tells the parent which step has failed.
     fn step(&self, step: Step, result: nix::Result<()>) -> io::Result<()> {
         result.map_err(|errno| {
             // If this write fails too, the parent reports an exec error.

@@ -72,6 +72,7 @@ pub async fn capture(spawn: &Spawn, timeout: Duration) -> Result<Captured, Captu
     Ok(Captured { exit, stdout: stdout_bytes, stderr: stderr_bytes })
 }
 
+/// Returns the end from which the parent reads, and the end for the child.
 fn pipe() -> io::Result<(Receiver, Stdio)> {
     let (reads, writes) = io::pipe()?;
     Ok((Receiver::from_owned_fd(reads.into())?, writes.into()))

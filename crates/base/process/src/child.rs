@@ -25,7 +25,9 @@ pub struct WaitError {
 #[derive(Debug)]
 pub struct Child {
     pid: i32,
+    /// `None` once [`Child::wait`] has returned, even with an error.
     pidfd: Option<AsyncFd<OwnedFd>>,
+    /// The status that [`Child::wait`] has returned.
     exit: Option<ChildExit>,
 }
 
@@ -71,6 +73,7 @@ impl Child {
         }
     }
 
+    /// Waits for the exit and reaps the child. Fails at once if an earlier wait has failed.
     async fn exited(&self) -> io::Result<ChildExit> {
         let Some(pidfd) = &self.pidfd else { return Err(io::ErrorKind::NotFound.into()) };
         loop {

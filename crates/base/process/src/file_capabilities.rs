@@ -7,6 +7,7 @@ use std::path::Path;
 
 use nix::libc;
 
+/// Returns whether `program` has file capabilities. Returns `false` if that cannot be determined.
 pub(crate) fn has_capabilities(program: &Path) -> bool {
     let Ok(path) = CString::new(program.as_os_str().as_bytes()) else { return false };
     // SAFETY: Both strings outlive the call. With a null buffer, the call returns only the length.

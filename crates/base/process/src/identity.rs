@@ -124,18 +124,22 @@ pub(crate) struct Stat {
 /// Returns the CPU time that a process has used, in steps of 10 ms (`USER_HZ`). Returns `None` if
 /// the process is gone or `/proc` cannot be read.
 pub fn cpu_time(pid: u32) -> Option<std::time::Duration> {
-    Some(std::time::Duration::from_millis(stat_of(pid).ok()??.cpu_time.saturating_mul(10)))
+    let Ok(Some(stat)) = stat_of(pid) else { return None };
+    Some(std::time::Duration::from_millis(stat.cpu_time.saturating_mul(10)))
 }
 
 /// Returns whether a thread of the process is running or waiting for a CPU at this moment. That
 /// includes a thread that its cgroup throttles. Returns `false` if `/proc` cannot be read.
 pub fn is_runnable(pid: u32) -> bool {
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let Ok(threads) = std::fs::read_dir(format!("/proc/{pid}/task")) else { return false };
+    // A thread that cannot be read is skipped. It may have exited since the listing.
     threads
+        .flatten()
         .filter_map(|thread| parse_stat(&std::fs::read_to_string(thread.path().join("stat")).ok()?))
         .any(|stat| stat.runnable)
 }
 
+/// Reads `/proc/<pid>/stat`. Returns `None` if the process is gone.
 pub(crate) fn stat_of(pid: u32) -> Result<Option<Stat>, IdentityError> {
     let path = format!("/proc/{pid}/stat");
     let Some(content) = read_proc(&path)? else { return Ok(None) };
@@ -148,16 +152,20 @@ fn parse_stat(content: &str) -> Option<Stat> {
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
 
     // The fields begin with the state, which is number 3 in proc(5).
+    let state = *fields.first()?;
+    let user_time: u64 = fields.get(11)?.parse().ok()?;
+    let system_time: u64 = fields.get(12)?.parse().ok()?;
     Some(Stat {
-        exited: matches!(*fields.first()?, "Z" | "X" | "x"),
-        runnable: *fields.first()? == "R",
+        exited: matches!(state, "Z" | "X" | "x"),
+        runnable: state == "R",
         parent: fields.get(1)?.parse().ok()?,
         start_time: fields.get(19)?.parse().ok()?,
-        cpu_time: fields.get(11..13)?.iter().map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<u64>>()?,
+        cpu_time: user_time + system_time,
     })
 }
 
-/// Returns `None` if the process is gone. ESRCH means that it exited during the read.
+/// Reads a file in `/proc`. Returns `None` if its process is gone. ESRCH means that the process
+/// exited during the read.
 fn read_proc(path: &str) -> Result<Option<String>, IdentityError> {
     match std::fs::read(path) {
         Ok(content) => Ok(Some(String::from_utf8_lossy(&content).into_owned())),

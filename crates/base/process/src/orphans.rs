@@ -18,17 +18,25 @@ use crate::pidfd;
 /// Notified when a spawned child is reaped. Until then, its zombie may hide others from `sweep`.
 pub(crate) static OWN_CHILD_REAPED: Notify = Notify::const_new();
 
-/// The spawned children that are not reaped yet. The value is the pidfd of a dropped `Child`, or
-/// `None` while the `Child` exists.
+/// The spawned children that are not reaped yet, by process ID.
 static OWN: LazyLock<Mutex<Own>> = LazyLock::new(Mutex::default);
 
-type Own = HashMap<i32, Option<OwnedFd>>;
+type Own = HashMap<i32, OwnChild>;
+
+/// The state of a spawned child, which decides who reaps it.
+enum OwnChild {
+    /// Its `Child` exists, and takes the exit status.
+    Held,
+    /// Its `Child` was dropped. A sweep reaps it through this pidfd.
+    Abandoned(OwnedFd),
+}
 
 /// Set once this process adopts the orphans of its descendants.
 static ADOPTING: AtomicBool = AtomicBool::new(false);
 
 /// Starts adopting orphans. From now on, every unregistered child counts as an orphan.
 pub(crate) fn adopt() -> nix::Result<()> {
+    // PID 1 adopts orphans anyway.
     #[cfg(target_os = "linux")]
     if nix::unistd::getpid().as_raw() != 1 {
         nix::sys::prctl::set_child_subreaper(true)?;
@@ -41,7 +49,7 @@ pub(crate) fn adopt() -> nix::Result<()> {
 pub(crate) fn register<E>(start: impl FnOnce() -> Result<i32, E>) -> Result<i32, E> {
     let mut own = lock();
     let pid = start()?;
-    own.insert(pid, None);
+    own.insert(pid, OwnChild::Held);
     Ok(pid)
 }
 
@@ -51,11 +59,11 @@ pub(crate) fn forget(pid: i32) {
     OWN_CHILD_REAPED.notify_one();
 }
 
-/// Hands over a child that will not be awaited. A later sweep reaps it.
+/// Hands over a child that will not be awaited. If it is still running, a later sweep reaps it.
 pub(crate) fn abandon(pid: i32, descriptor: OwnedFd) {
     let mut own = lock();
     match pidfd::reap(descriptor.as_fd()) {
-        Ok(None) => drop(own.insert(pid, Some(descriptor))),
+        Ok(None) => drop(own.insert(pid, OwnChild::Abandoned(descriptor))),
         Ok(Some(_)) | Err(_) => drop(own.remove(&pid)),
     }
 }
@@ -64,15 +72,16 @@ pub(crate) fn abandon(pid: i32, descriptor: OwnedFd) {
 pub(crate) fn sweep() -> io::Result<u32> {
     let mut own = lock();
     // An abandoned child stays registered only while it runs.
-    own.retain(|_pid, abandoned| match abandoned {
-        Some(descriptor) => matches!(pidfd::reap(descriptor.as_fd()), Ok(None)),
-        None => true,
+    own.retain(|_pid, child| match child {
+        OwnChild::Abandoned(descriptor) => matches!(pidfd::reap(descriptor.as_fd()), Ok(None)),
+        OwnChild::Held => true,
     });
 
     let mut orphans = 0;
     while let Some(pid) = pidfd::peek_at_any_zombie()? {
         if own.contains_key(&pid) {
-            // This zombie may hide others. `OWN_CHILD_REAPED` triggers another sweep.
+            // The kernel returns this zombie until it is reaped, which may hide others.
+            // `OWN_CHILD_REAPED` triggers another sweep.
             break;
         }
         pidfd::reap_zombie(pid)?;

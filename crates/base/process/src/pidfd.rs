@@ -88,6 +88,9 @@ pub(crate) fn peek_at_any_zombie() -> io::Result<Option<i32>> {
     }
 }
 
+/// Calls waitid(2), and returns the PID and the status of an exited child, or `None` if none has
+/// exited.
+///
 /// Uses libc, because nix's `waitid` loses a child that a real-time signal terminated.
 fn wait_without_blocking(
     kind: libc::idtype_t,

@@ -27,11 +27,13 @@ impl Relay {
         mut observe: impl FnMut(&[u8]) + Send + 'static,
     ) -> io::Result<(Self, Stdio)> {
         let (reads, writes) = io::pipe()?;
+        // If this fails, the pipe keeps its default size.
         #[cfg(target_os = "linux")]
-        let _keeps_the_default_size = fcntl(&writes, FcntlArg::F_SETPIPE_SZ(PIPE_BYTES));
+        let _best_effort = fcntl(&writes, FcntlArg::F_SETPIPE_SZ(PIPE_BYTES));
 
         let (running, finished) = oneshot::channel();
         std::thread::Builder::new().name("stderr-relay".to_owned()).spawn(move || {
+            // Dropped when the thread ends, which resolves `finished`.
             let _running = running;
             let mut reader = BufReader::new(reads);
             let mut line = Vec::new();

@@ -37,6 +37,7 @@ pub enum SignalError {
 #[derive(Debug)]
 #[must_use = "signals have no effect until `listen` is called"]
 pub struct InstalledSignals {
+    /// Becomes readable when a handler has run.
     wakes: UnixStream,
 }
 
@@ -67,7 +68,8 @@ impl InstalledSignals {
 
         handle(Signal::SIGTERM, SigHandler::Handler(on_signal))?;
         handle(Signal::SIGINT, SigHandler::Handler(on_signal))?;
-        if matches!(handle(Signal::SIGHUP, SigHandler::Handler(on_signal))?, SigHandler::SigIgn) {
+        let inherited = handle(Signal::SIGHUP, SigHandler::Handler(on_signal))?;
+        if matches!(inherited, SigHandler::SigIgn) {
             handle(Signal::SIGHUP, SigHandler::SigIgn)?;
         }
         handle(Signal::SIGCHLD, SigHandler::Handler(on_signal))?;
@@ -107,6 +109,7 @@ impl Signals {
     }
 }
 
+/// Turns the counted signals into stop requests and reaps orphans, at the start and after each wakeup.
 async fn process_signals(wakes: AsyncFd<UnixStream>, stop: watch::Sender<Option<Signal>>) {
     loop {
         for (signal, seen) in
@@ -129,6 +132,7 @@ async fn process_signals(wakes: AsyncFd<UnixStream>, stop: watch::Sender<Option<
             () = orphans::OWN_CHILD_REAPED.notified() => {}
             woken = wakes.readable() => match woken {
                 Ok(mut ready) => {
+                    // Empty the pipe. Its bytes only wake this task.
                     let mut buffer = [0_u8; 64];
                     while wakes.get_ref().read(&mut buffer).is_ok_and(|length| length > 0) {}
                     ready.clear_ready();
@@ -155,6 +159,7 @@ fn request_stop(stop: &watch::Sender<Option<Signal>>, signal: Signal) {
     }
 }
 
+/// Installs `handler` for `signal`, and returns the previous handler.
 fn handle(signal: Signal, handler: SigHandler) -> Result<SigHandler, SignalError> {
     let action = SigAction::new(handler, SaFlags::SA_RESTART | SaFlags::SA_NOCLDSTOP, SigSet::empty());
     // SAFETY: `on_signal` makes async-signal-safe calls only.
@@ -163,7 +168,8 @@ fn handle(signal: Signal, handler: SigHandler) -> Result<SigHandler, SignalError
         .map_err(|errno| SignalError::Setup { what: format!("the {signal} handler"), source: errno.into() })
 }
 
-/// Counts the signal and wakes the task. The pipe carries no data, because it may be full.
+/// Counts the signal and wakes the task. The pipe does not tell which signal arrived, because a
+/// write to a full pipe is lost.
 extern "C" fn on_signal(signal: libc::c_int) {
     // SAFETY: getpid, write and errno are async-signal-safe.
     unsafe {
@@ -176,6 +182,7 @@ extern "C" fn on_signal(signal: libc::c_int) {
             libc::SIGTERM => TERMINATE.fetch_add(1, Ordering::SeqCst),
             libc::SIGINT => INTERRUPT.fetch_add(1, Ordering::SeqCst),
             libc::SIGHUP => HANG_UP.fetch_add(1, Ordering::SeqCst),
+            // SIGCHLD needs no count, because the task reaps orphans after every wakeup.
             _ => 0,
         };
 

@@ -229,7 +229,8 @@ impl Spawn {
         &self,
         observe: impl FnMut(&[u8]) + Send + 'static,
     ) -> Result<(Child, Relay), SpawnError> {
-        // A duplicate, because `io::stderr` has a lock that a stalled write would hold.
+        // The relay writes to a duplicate of standard error, because `io::stderr` has a lock that a
+        // stalled write would hold.
         let (stdout, destination) = match self.open_output()? {
             None => (Stdio::inherit(), io::stderr().as_fd().try_clone_to_owned().map(File::from)),
             Some(file) => {
@@ -315,6 +316,7 @@ impl Spawn {
         file.map(Some).map_err(|source| SpawnError::OutputFile { path: path.to_owned(), source })
     }
 
+    /// Chooses the error for a failed spawn. Without a failed setup `step`, fork or exec has failed.
     #[cfg(target_os = "linux")]
     fn explain(&self, step: Option<Step>, source: io::Error) -> SpawnError {
         match (step, &self.hostname) {

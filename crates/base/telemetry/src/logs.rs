@@ -112,7 +112,7 @@ pub fn error_chain(error: &dyn Error) -> String {
         }
         next = cause.source();
     }
-    explain(line)
+    explain_old_certificate(line)
 }
 
 /// Formats a measured duration to a tenth of a second, such as `0.3s` or `12s`.
@@ -125,12 +125,14 @@ pub fn root_cause(mut error: &dyn Error) -> String {
     while let Some(cause) = error.source() {
         error = cause;
     }
-    explain(error.to_string())
+    explain_old_certificate(error.to_string())
 }
 
-/// Rewords a misleading message of rustls. It blames the peer even for the client's own certificate, and
-/// kube blames the key. Each client library wraps the error in another type, so only the text is common.
-fn explain(line: String) -> String {
+/// Rewords the message of rustls for a certificate older than X.509 v3. Other lines stay as they are.
+///
+/// rustls blames the peer even for the client's own certificate, and kube blames the key. This matches
+/// on the text, because each client library wraps the error in another type.
+fn explain_old_certificate(line: String) -> String {
     const VERSION: &str = "invalid peer certificate: Other(OtherError(UnsupportedCertVersion))";
     let Some((before, after)) = line.split_once(VERSION) else { return line };
 

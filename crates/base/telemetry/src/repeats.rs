@@ -9,25 +9,39 @@ use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-/// A later repeat can be a new occurrence.
+/// How long repeats are dropped. A later one is logged, because it can be a new occurrence.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Holds the fields and the time of the previous line, if that was a warning or an error.
+/// A layer that drops repeats. It holds the previous line, if that was a warning or an error.
 #[derive(Debug, Default)]
-pub(crate) struct WithoutRepeats(Mutex<Option<(String, Instant)>>);
+pub(crate) struct WithoutRepeats(Mutex<Option<Warning>>);
+
+/// A warning or an error that was logged.
+#[derive(Debug)]
+struct Warning {
+    fields: String,
+    logged: Instant,
+}
+
+impl Warning {
+    fn is_repeated_by(&self, fields: &str) -> bool {
+        self.fields == fields && self.logged.elapsed() < WINDOW
+    }
+}
 
 impl<S: Subscriber> Layer<S> for WithoutRepeats {
     fn event_enabled(&self, event: &Event<'_>, _context: Context<'_, S>) -> bool {
-        let line = warning_fields(event);
+        let fields = warning_fields(event);
 
         let mut previous = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_repeat = previous
-            .as_ref()
-            .is_some_and(|(fields, logged)| Some(fields) == line.as_ref() && logged.elapsed() < WINDOW);
-        if !is_repeat {
-            *previous = line.map(|line| (line, Instant::now()));
+        if let Some(fields) = &fields
+            && previous.as_ref().is_some_and(|warning| warning.is_repeated_by(fields))
+        {
+            return false;
         }
-        !is_repeat
+
+        *previous = fields.map(|fields| Warning { fields, logged: Instant::now() });
+        true
     }
 }
 

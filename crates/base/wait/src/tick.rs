@@ -15,8 +15,10 @@ thread_local! {
 /// together. Waking a thread costs more CPU time than most periodic checks do. Use `sleep` for a
 /// pause that must not be shorter, such as a retry.
 pub async fn next_tick(interval: Duration) {
-    let passed = ORIGIN.with(Instant::elapsed).as_nanos().checked_rem(interval.as_nanos()).unwrap_or(0);
-    sleep(interval.saturating_sub(Duration::from_nanos_u128(passed))).await;
+    let since_origin = ORIGIN.with(Instant::elapsed).as_nanos();
+    // An interval of zero has no remainder, and does not wait.
+    let since_last_tick = since_origin.checked_rem(interval.as_nanos()).unwrap_or(0);
+    sleep(interval.saturating_sub(Duration::from_nanos_u128(since_last_tick))).await;
 }
 
 #[cfg(test)]

@@ -111,6 +111,7 @@ impl Default for Pace {
 #[derive(Debug)]
 pub struct WaitLog {
     began: Instant,
+    /// The length of the wait at which the next line is due.
     next: Duration,
     /// `None` after the warning.
     warn_after: Option<Duration>,
@@ -172,6 +173,7 @@ pub async fn wait_for<C: Condition>(
             tokio::time::sleep(pause / 10).await;
             condition.changed().await;
         };
+        // Either a change or the end of the pause starts the next check.
         let _ = tokio::time::timeout(pause, changed).await;
     }
 }

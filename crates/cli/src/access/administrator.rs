@@ -28,6 +28,7 @@ pub(crate) struct Administrator {
     pub(crate) identity: Identity,
     /// The timeout of each request.
     pub(crate) timeout: Duration,
+    /// Keeps the client's port open. `None` for a direct connection.
     _forward: Option<PortForward>,
 }
 
@@ -61,6 +62,7 @@ impl AdminKubeconfig {
         }
     }
 
+    /// Parses the text. Fails unless it has a server, a CA and a client certificate with a group.
     pub(crate) fn identity(&self) -> Result<Identity> {
         let invalid = |reason| invalid_kubeconfig(&self.origin, reason);
 
@@ -86,7 +88,7 @@ impl AdminKubeconfig {
     }
 }
 
-/// Kubernetes takes the group of a client from the organization in its certificate.
+/// Returns the group of a client, which Kubernetes takes from the organization in its certificate.
 fn group_of(certificate: &[u8]) -> Option<String> {
     CertificateInfo::parse(certificate, None, None).ok()?.contents.organization
 }

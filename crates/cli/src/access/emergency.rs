@@ -72,6 +72,7 @@ impl AdminKubeconfig {
         let created: TokenRequest = request(&action, access.timeout, creation).await?;
         let token = created.status.map(|status| status.token).unwrap_or_default();
 
+        // `AuthorityClient` reads its token and its trust bundle from files.
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let token_file = directory.path().join("token");
         let bundle_file = directory.path().join(bundle_name);

@@ -38,7 +38,8 @@ impl PortForward {
         let name = pod.name_any();
         let port = client_port(pod).unwrap_or(default_port);
 
-        // A later failure only closes the connection, so find a missing permission here.
+        // Try once now, to report an error such as a missing permission. A later failure only closes
+        // the connection.
         let action = format!("forward a port to Pod {name}");
         request(&action, access.timeout, pods.portforward(&name, &[port])).await?.abort();
 
@@ -61,6 +62,7 @@ impl Drop for PortForward {
     }
 }
 
+/// Relays one connection to the Pod. A failure closes the connection, which the client reports.
 async fn forward(pods: Api<Pod>, name: String, port: u16, mut connection: TcpStream) {
     let Ok(mut forwarder) = pods.portforward(&name, &[port]).await else { return };
     if let Some(mut stream) = forwarder.take_stream(port) {

@@ -61,6 +61,9 @@ impl Administrator {
         let certificate = self.until_signed(&requests, &name).await?;
         let info = CertificateInfo::parse(&certificate, None, None)
             .map_err(|error| not_signed(&name, &error.to_string()))?;
+
+        // The signer shortens a lifetime above its limit without an error. A shortfall of up to
+        // `BACKDATED` is accepted.
         let validity = Duration::try_from(info.not_after - info.not_before).unwrap_or_default();
         if validity + BACKDATED < ttl {
             bail!(
@@ -81,6 +84,7 @@ impl Administrator {
         Ok((text, info.not_after))
     }
 
+    /// Polls the request `name` until it is signed, and returns the certificate.
     async fn until_signed(&self, requests: &Api<CertificateSigningRequest>, name: &str) -> Result<Vec<u8>> {
         let action = format!("read CertificateSigningRequest {name:?}");
         let deadline = Instant::now() + SIGNING_TIMEOUT;

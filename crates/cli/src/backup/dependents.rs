@@ -14,10 +14,13 @@ use crate::status::Access;
 
 /// The Cluster API Cluster of a release.
 enum Cluster {
+    /// The release does not use Cluster API, or has no Cluster.
     Absent,
+    /// Cluster API manages the machines, and may replace them.
     Active,
     Paused,
-    /// The `edit` role, which is enough for a fence, cannot read Clusters.
+    /// The request failed with this error. That gives only a warning, because the `edit` role, which
+    /// is enough for a fence, cannot read Clusters.
     Unreadable(String),
 }
 
@@ -32,8 +35,8 @@ pub(crate) async fn check_dependents(access: &Access, report: fn(&str)) -> Resul
     Ok(())
 }
 
-/// Fails while Cluster API manages the release's machines. It deletes a machine whose Node a restore
-/// removes.
+/// Fails while Cluster API manages the release's machines. Cluster API would delete a machine whose
+/// Node a restore removes.
 pub(crate) async fn check_cluster_is_paused(access: &Access, report: fn(&str)) -> Result<()> {
     let name = access.release.as_str();
     let (_values, cluster) = Box::pin(observe(access, &ReleaseObjects::of(name))).await?;
@@ -54,7 +57,7 @@ fn not_paused(cluster: &str) -> anyhow::Error {
     )
 }
 
-/// Returns the settings of cluster-bootstrap, and the state of the Cluster.
+/// Returns the values of cluster-bootstrap, and the state of the Cluster.
 async fn observe(access: &Access, release: &ReleaseObjects) -> Result<(Document, Cluster)> {
     let management = access.connect().await?;
 
@@ -62,7 +65,8 @@ async fn observe(access: &Access, release: &ReleaseObjects) -> Result<(Document,
     let deployment = release.component(Component::ClusterBootstrap);
     let action = format!("get Deployment {deployment}");
     let found = within(access, &action, Box::pin(deployments.get_opt(&deployment))).await?;
-    let values = found.as_ref().and_then(settings).unwrap_or_default();
+    // Without a readable Deployment the values are empty, and the release has no known dependents.
+    let values = found.as_ref().and_then(values_of).unwrap_or_default();
     if values.get("clusterAPI.enabled") != Some(&Value::Bool(true)) {
         return Ok((values, Cluster::Absent));
     }
@@ -80,11 +84,13 @@ async fn observe(access: &Access, release: &ReleaseObjects) -> Result<(Document,
     Ok((values, cluster))
 }
 
-fn settings(deployment: &Deployment) -> Option<Document> {
+/// The values in the arguments of the Deployment's main container.
+fn values_of(deployment: &Deployment) -> Option<Document> {
     let container = main_container(deployment.spec.as_ref()?.template.spec.as_ref()?)?;
     Some(ContainerArguments::parse(container.args.as_deref()?)?.values)
 }
 
+/// Describes what the operator has to move by hand. Fails for a Cluster that is not paused.
 fn warnings(release: &ReleaseObjects, values: &Document, cluster: &Cluster) -> Result<Vec<String>> {
     let name = release.release();
     let stays = format!(

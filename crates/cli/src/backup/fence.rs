@@ -1,8 +1,9 @@
 //! `pilothouse fence` and `unfence`, which stop and start the source of a move
 //! (`docs/design/backup.md#move`).
 //!
-//! The annotation on the version record keeps new API servers from starting. The one on the cluster
-//! record does the same for etcd-backup, and holds the Helm values that select the last revision.
+//! A fence is an annotation on two ConfigMaps of the release. On the version record, it keeps new
+//! API servers from starting. On the cluster record, it keeps etcd-backup from starting, and holds
+//! the Helm values that select the last revision.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use base_names::Component;
@@ -11,6 +12,9 @@ use supervisor_runtime::Fence;
 use crate::backup::release::{IMMEDIATELY, Release};
 use crate::backup::{Request, ask_hosted};
 use crate::status::Access;
+
+/// Leaves a Pod the grace period from its spec.
+const OWN_GRACE_PERIOD: Option<u32> = None;
 
 /// Stops the API servers, stores the last revision and stops the backup. Returns the Helm values that
 /// restore that revision. After an error or an interruption, another call continues.
@@ -37,9 +41,10 @@ pub(crate) async fn fence(access: &Access, report: fn(&str)) -> Result<String> {
 async fn begin(source: &Release<'_>, access: &Access, report: fn(&str)) -> Result<()> {
     source.check_stoppable(&[Component::KubeApiserver, Component::EtcdBackup]).await?;
 
-    // API servers may have run since an earlier fence, so its revision is not the last one.
+    // Remove the revision that an earlier fence has recorded. API servers may have run since then.
     source.set_fence(&source.objects.cluster_record(), None).await?;
 
+    // A trial run finds a broken backup while the API is still up.
     report("Checking the backup.");
     flush(access).await?;
 
@@ -63,11 +68,14 @@ async fn finish(source: &Release<'_>, access: &Access, report: fn(&str)) -> Resu
         values
     };
 
-    // A timeline that continues after the target's has begun would make later restores ambiguous.
+    // The source's backup timeline must end before the target's begins, or later restores are
+    // ambiguous.
     report("Stopping the backup.");
-    source.stop(&[Component::EtcdBackup], None).await?;
+    source.stop(&[Component::EtcdBackup], OWN_GRACE_PERIOD).await?;
 
-    source.fence(&source.objects.version_record()).await?.context("another command has removed the fence")?;
+    // After a concurrent `unfence`, API servers may have written past the recorded revision.
+    let is_fenced = source.fence(&source.objects.version_record()).await?.is_some();
+    ensure!(is_fenced, "another command has removed the fence");
     Ok(values)
 }
 
@@ -78,6 +86,7 @@ pub(crate) async fn unfence(source: &Release<'_>) -> Result<()> {
     source.set_fence(&source.objects.version_record(), None).await
 }
 
+/// Makes etcd-backup store the current revision. Returns the Helm values that restore it.
 async fn flush(access: &Access) -> Result<String> {
     let response = Box::pin(ask_hosted(access, Request::Flush)).await?;
     ensure!(response.success, "cannot store the last revision: {}", response.text.trim());

@@ -44,6 +44,7 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
     let attach = AttachParams::default().container(component.name());
     let mut process = within(access, &action, pods.exec(&name, command, &attach)).await?;
 
+    // The exit status arrives on its own channel, and is missing if the connection breaks.
     let status = process.take_status();
     let (stdout, stderr) = tokio::join!(read_all(process.stdout()), read_all(process.stderr()));
     let status = match status {
@@ -54,6 +55,7 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
         bail!("cannot {action}: the connection was closed");
     };
 
+    // If the command has printed nothing, the message of its exit status is the only explanation.
     let mut text = stdout + &stderr;
     if text.is_empty() {
         text = status.message.unwrap_or_default() + "\n";
@@ -61,15 +63,18 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
     Ok(Response { success: status.status.as_deref() == Some("Success"), text })
 }
 
+/// Returns whether a Pod is running and is not being deleted.
 pub(crate) fn is_running(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     pod.metadata.deletion_timestamp.is_none() && phase == Some("Running")
 }
 
+/// Returns the text up to the end of `stream`, or up to a read error. The caller detects a broken
+/// connection by the missing exit status.
 async fn read_all(stream: Option<impl AsyncRead + Unpin>) -> String {
     let mut bytes = Vec::new();
     if let Some(mut stream) = stream {
-        let _reported_by_the_missing_status = stream.read_to_end(&mut bytes).await;
+        let _ = stream.read_to_end(&mut bytes).await;
     }
     String::from_utf8_lossy(&bytes).into_owned()
 }

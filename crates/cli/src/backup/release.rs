@@ -15,16 +15,18 @@ use tokio::time::{Instant, sleep};
 use crate::backup::in_pod::within;
 use crate::status::Access;
 
-/// The grace period if no other replica takes over, so that draining would only make the outage longer.
-/// With 0, the Pod would disappear before the kubelet has confirmed that its containers have exited.
+/// The shortest safe grace period, in seconds. It suits Pods for which no other replica takes over,
+/// because draining them would only make the outage longer. With 0, a Pod would disappear before the
+/// kubelet has confirmed that its containers have exited.
 pub(crate) const IMMEDIATELY: Option<u32> = Some(1);
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// A working kubelet removes a Pod within this time after its grace period.
 const OVERDUE_SECONDS: i64 = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The buffer for each direction of [`Release::connect`].
 const PIPE_BYTES: usize = 256 * 1024;
 
-/// The Pods and the records of a release.
+/// The Pods of a release, and its records: the ConfigMaps in which the supervisors keep their state.
 pub(crate) struct Release<'a> {
     access: &'a Access,
     pub(crate) objects: ReleaseObjects,
@@ -58,6 +60,7 @@ impl<'a> Release<'a> {
         Ok(self.record(record).await?.annotations().get(FENCE).map(String::as_str).map(Fence::parse))
     }
 
+    /// Sets the fence annotation of a record, or removes it if `fence` is `None`.
     pub(crate) async fn set_fence(&self, record: &str, fence: Option<&Fence>) -> Result<()> {
         let value = fence.map(Fence::to_json);
         let patch = Patch::Merge(serde_json::json!({"metadata": {"annotations": {FENCE: value}}}));
@@ -75,7 +78,8 @@ impl<'a> Release<'a> {
 
     /// Runs the subcommand `connect` in a Pod of etcd or etcd-backup.
     pub(crate) async fn connect(&self, component: Component, pod: &str) -> Result<AttachedProcess> {
-        // An init container copies a supervisor into the upstream image.
+        // etcd runs in the upstream image, and an init container copies its supervisor to
+        // /pilothouse. The image of etcd-backup has the binary in its root directory.
         let directory = if component == Component::Etcd { "/pilothouse" } else { "" };
         let command = [format!("{directory}/{}", component.supervisor()), "connect".to_owned()];
         let attach = AttachParams::default().container(component.name()).stdin(true).stderr(false);
@@ -89,10 +93,10 @@ impl<'a> Release<'a> {
     pub(crate) async fn check_stoppable(&self, components: &[Component]) -> Result<()> {
         self.delete(components, &DeleteParams::default().dry_run()).await?;
 
-        let limit = OffsetDateTime::now_utc().unix_timestamp() - OVERDUE_SECONDS;
+        let overdue_before = OffsetDateTime::now_utc().unix_timestamp() - OVERDUE_SECONDS;
         for pod in self.pods(components).await? {
-            // The deletion timestamp is the end of the grace period.
-            if pod.metadata.deletion_timestamp.as_ref().is_some_and(|time| time.0.as_second() < limit) {
+            let end_of_grace_period = pod.metadata.deletion_timestamp.as_ref();
+            if end_of_grace_period.is_some_and(|time| time.0.as_second() < overdue_before) {
                 return Err(still_running(pod));
             }
         }
@@ -105,23 +109,24 @@ impl<'a> Release<'a> {
         Ok(())
     }
 
-    /// Deletes the Pods of these components, and waits until their kubelets have removed them. Pods
-    /// that are not in the first list were created after the fence.
+    /// Deletes the Pods of these components, and waits until their kubelets have removed them. Their
+    /// replacements are not awaited, because the fence already applies to them. If
+    /// `grace_period_seconds` is `None`, each Pod gets the grace period from its spec.
     pub(crate) async fn stop(
         &self,
         components: &[Component],
         grace_period_seconds: Option<u32>,
     ) -> Result<()> {
-        let old = self.pods(components).await?;
+        let deleted = self.pods(components).await?;
         self.delete(components, &DeleteParams { grace_period_seconds, ..DeleteParams::default() }).await?;
 
         let deadline = Instant::now() + STOP_TIMEOUT;
         loop {
             let current = self.pods(components).await?;
-            let left = current.into_iter().find(|pod| old.iter().any(|it| it.uid() == pod.uid()));
-            let Some(left) = left else { return Ok(()) };
+            let remaining = current.into_iter().find(|pod| deleted.iter().any(|it| it.uid() == pod.uid()));
+            let Some(remaining) = remaining else { return Ok(()) };
             if Instant::now() >= deadline {
-                return Err(still_running(left));
+                return Err(still_running(remaining));
             }
             sleep(POLL_INTERVAL).await;
         }

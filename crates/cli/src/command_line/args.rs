@@ -355,7 +355,8 @@ pub(crate) enum Keys {
 }
 
 impl Keys {
-    /// The keys that rotate in stages. The admin kubeconfig is replaced in one step instead.
+    /// Returns the keys to rotate in stages, or `None` for the admin kubeconfig, which is replaced
+    /// in one step.
     pub(crate) const fn staged(self) -> Option<RotationTarget> {
         match self {
             Self::ServiceAccountKey => Some(RotationTarget::ServiceAccount),
@@ -550,6 +551,7 @@ pub(crate) struct DirectStore {
 }
 
 impl DirectStore {
+    /// Returns `None` without `--store-url`.
     pub(crate) fn config(self) -> Option<StoreConfig> {
         Some(StoreConfig { url: self.store_url?, credentials: self.credentials, ca_file: self.ca_file })
     }
@@ -581,6 +583,7 @@ impl CommandLine {
                 "--release selects a control plane in a management cluster and {flag} a local one; \
                  use only one of them"
             );
+            // An error of the subcommand shows the usage of that subcommand.
             let subcommand = command.find_subcommand_mut(matches.subcommand_name().unwrap_or_default());
             subcommand.unwrap_or(&mut Self::command()).error(ErrorKind::ArgumentConflict, message).exit();
         }
@@ -592,17 +595,18 @@ impl CommandLine {
 /// variables do not conflict, because they are also set for other commands.
 fn conflicting_local_flag(matches: &ArgMatches) -> Option<&'static str> {
     let (_, given) = matches.subcommand()?;
+    // `backup` has its flags on a second level of subcommands.
     let given = given.subcommand().map_or(given, |(_, nested)| nested);
 
     // Not every subcommand has these flags, and `value_source` requires a known ID.
-    let typed = |id: &str| {
+    let is_on_command_line = |id: &str| {
         given.try_contains_id(id).is_ok() && given.value_source(id) == Some(ValueSource::CommandLine)
     };
-    if !typed("release") {
+    if !is_on_command_line("release") {
         return None;
     }
     let flags = [("name", "--name"), ("state_dir", "--state-dir")];
-    flags.into_iter().find(|(id, _)| typed(id)).map(|(_, flag)| flag)
+    flags.into_iter().find(|(id, _)| is_on_command_line(id)).map(|(_, flag)| flag)
 }
 
 impl NodeCredentialsArguments {

@@ -10,6 +10,8 @@ use super::interrupt::interruptible;
 use super::output::{print_error, print_line, print_result};
 use crate::backup::{self, Request, Response};
 
+/// Runs a subcommand of `backup`. `list` and `verify` read the store directly with `--store-url`,
+/// for which clap requires `--identity`. Otherwise they send a request to the running etcd-backup.
 pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<u8> {
     match command {
         BackupCommand::List { output, identity, store, plane } => {
@@ -26,7 +28,8 @@ pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<
             None => respond(signals, plane.target()?.ask_backup(Request::Verify)).await,
         },
         BackupCommand::Create(plane) => respond(signals, plane.target()?.ask_backup(Request::Create)).await,
-        // A drill has to clean up after a signal.
+        // `interruptible` would drop the drill, which has to stop its processes and remove its
+        // files.
         BackupCommand::Drill(arguments) => match arguments.drill()?.run(signals.stop_requested()).await? {
             Ok(report) => print_result(&report.text, report.passed),
             Err(signal) => Ok(interrupted(signal)),
@@ -37,6 +40,7 @@ pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<
 pub(super) async fn restore(arguments: RestoreArguments, signals: &Signals) -> Result<u8> {
     let request = arguments.request();
     let target = arguments.plane.target()?;
+    // A closed stdout must not abort the restore, so write errors are ignored.
     let print = |text: &str| drop(print_line(text));
 
     // Neither Ctrl-C nor a closed terminal may leave the API stopped. The restore holds this lock
@@ -59,6 +63,7 @@ pub(super) async fn restore(arguments: RestoreArguments, signals: &Signals) -> R
     }
 }
 
+/// Awaits `response` unless a signal arrives, prints it, and returns the exit code.
 fn respond(
     signals: &Signals,
     response: impl Future<Output = Result<Response>>,

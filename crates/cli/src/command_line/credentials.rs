@@ -10,6 +10,7 @@ use crate::commands::Target;
 use crate::join::JoinCommand;
 use crate::local;
 
+/// Prints a new short-lived or emergency kubeconfig, the stored admin kubeconfig, or its path.
 pub(super) async fn kubeconfig(
     KubeconfigArguments { path, ttl, person, emergency, plane }: KubeconfigArguments,
 ) -> Result<u8> {
@@ -20,12 +21,14 @@ pub(super) async fn kubeconfig(
             report_expiry(administrator.short_lived_kubeconfig(ttl, person.as_ref()).await?)
         }
         None if emergency => report_expiry(target.emergency_kubeconfig().await?),
+        // `--path` conflicts with `--release`, and the origin of a local kubeconfig is its path.
         None if path => target.kubeconfig().await?.origin + "\n",
         None => target.kubeconfig().await?.text,
     };
     print(text.as_bytes()).map(|_| SUCCESS)
 }
 
+/// Reports on stderr when a kubeconfig expires, and returns its text.
 fn report_expiry((text, expires): (String, OffsetDateTime)) -> String {
     print_error(format_args!(
         "the kubeconfig expires at {}",
@@ -34,6 +37,7 @@ fn report_expiry((text, expires): (String, OffsetDateTime)) -> String {
     text
 }
 
+/// Creates a bootstrap token, and prints the join command or the refresh script that uses it.
 pub(super) async fn join_command(JoinArguments { ttl, refresh, plane }: JoinArguments) -> Result<u8> {
     let target = plane.target()?;
     if let Target::Local(paths, name) = &target {

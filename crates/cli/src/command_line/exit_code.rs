@@ -45,7 +45,7 @@ fn of_wait_error(error: &(dyn Error + 'static)) -> u8 {
     }
 }
 
-/// Returns the code that a shell reports for a signal.
+/// Returns the code that a shell reports for a signal: 128 plus its number.
 pub(super) fn interrupted(signal: Signal) -> u8 {
     u8::try_from(128 + signal as i32).unwrap_or(FAILURE)
 }

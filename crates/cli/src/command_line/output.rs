@@ -25,14 +25,17 @@ pub(super) fn clear_screen() {
     }
 }
 
+/// Prints `line` and a newline, and returns the exit code for success. A closed pipe is no error.
 pub(super) fn print_line(line: &str) -> Result<u8> {
     print(format!("{line}\n").as_bytes()).map(|_| SUCCESS)
 }
 
+/// Prints the output of a command, and returns the exit code for `success`.
 pub(super) fn print_result(text: &str, success: bool) -> Result<u8> {
     print(text.as_bytes()).map(|_| if success { SUCCESS } else { FAILURE })
 }
 
+/// Prints an error, a warning or a notice on stderr, after the name of the program.
 pub(super) fn print_error(message: std::fmt::Arguments<'_>) {
     base_telemetry::print_stderr(&format!("pilothouse: {message}"));
 }

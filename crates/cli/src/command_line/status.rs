@@ -18,6 +18,7 @@ pub(super) async fn status(
 ) -> Result<u8> {
     let target = plane.target()?;
     let mut observer = target.observer().await?;
+    // `None` until a status has been printed.
     let mut last_code = None;
 
     loop {
@@ -50,7 +51,9 @@ pub(super) async fn status(
         };
 
         last_code = Some(code);
-        if tokio::time::timeout(observer.interval(), signals.stop_requested()).await.is_ok() {
+        let is_stop_requested =
+            tokio::time::timeout(observer.interval(), signals.stop_requested()).await.is_ok();
+        if is_stop_requested {
             return Ok(code);
         }
     }
@@ -70,9 +73,10 @@ fn render_status(output: Output, status: &ControlPlaneStatus, verdict: &Verdict)
     })
 }
 
+/// Prints a summary of each local and hosted control plane, and returns the exit code.
 pub(super) async fn list(ListArguments { all_namespaces, output, management }: ListArguments) -> Result<u8> {
     // Without a flag that asks for a management cluster, a user may have only local control planes.
-    let is_optional = !all_namespaces && management.is_default();
+    let is_cluster_optional = !all_namespaces && management.is_default();
 
     let mut summaries = commands::list_local().await;
     let failure = match commands::list_hosted(&management.access(), all_namespaces).await {
@@ -80,7 +84,7 @@ pub(super) async fn list(ListArguments { all_namespaces, output, management }: L
             summaries.extend(hosted);
             None
         }
-        Err(error) if is_optional && is_missing_kubeconfig(&error) => None,
+        Err(error) if is_cluster_optional && is_missing_kubeconfig(&error) => None,
         Err(error) => Some(error),
     };
 
@@ -101,7 +105,8 @@ fn is_missing_kubeconfig(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(HostedError::NoKubeconfig { .. }))
 }
 
-/// A problem that the change did not cause does not fail `wait`, but is printed.
+/// Returns the message of a successful `wait`. It lists the problems that `wait` does not wait for,
+/// such as those of nodes and add-ons.
 pub(super) fn completion(verdict: &Verdict) -> String {
     if verdict.health == Health::Paused {
         return "The control plane is paused. All its Pods have stopped.".to_owned();

@@ -14,7 +14,7 @@ use crate::commands::target::{Target, management_kubectl};
 use crate::local::{read_manifest, shell_exports, shell_quote, state_root};
 use crate::status::KubeconfigSource;
 
-/// Each release has a fixed one of the 4096 ports from here, so a running port forward stays usable.
+/// The first of the 4096 local ports for `kubectl port-forward`.
 const FIRST_PORT: u16 = 12_000;
 
 impl Target {
@@ -28,7 +28,7 @@ impl Target {
             Self::Hosted(access) => access,
         };
 
-        // No local control plane can have this name.
+        // The underscore avoids a clash with a local control plane, whose name is a DNS label.
         let directory = state_root()
             .context("neither XDG_STATE_HOME nor HOME is set; set one of them")?
             .join("_releases");
@@ -39,16 +39,18 @@ impl Target {
         let path = directory.join(format!("{}-{}", access.release, &id[..16]));
 
         let mut administrator = self.administrator().await?;
-        let port = FIRST_PORT + u16::from_str_radix(&id[..3], 16).unwrap_or_default();
+        let port = forwarded_port(&id);
         let probe = tokio::time::timeout(access.timeout, connect(administrator.server())).await;
         let is_reachable = matches!(probe, Ok(Some(_)));
         if !is_reachable {
             administrator.set_server(format!("https://127.0.0.1:{port}"));
         }
 
-        // The Secret is not copied, because an edited one could make kubectl run a program.
+        // The kubeconfig is newly rendered instead of copied from the release's Secret, because an
+        // edited Secret could make kubectl run a program.
         let (kubeconfig, _expires) = administrator.short_lived_kubeconfig(ttl, person).await?;
         create_private_directory(&directory)?;
+        // This second file lets later commands with `--release` find the management cluster.
         let source = serde_json::json!(management.source).to_string();
         write_private(&KubeconfigSource::path_for(path.as_os_str()), source.as_bytes())?;
         write_private(&path, kubeconfig.as_bytes())?;
@@ -77,11 +79,18 @@ impl Target {
     }
 }
 
+/// Derives a local port from the first three digits of a release's hexadecimal `id`. The port is the
+/// same on every run, so that a running port forward stays usable.
+fn forwarded_port(id: &str) -> u16 {
+    FIRST_PORT + u16::from_str_radix(&id[..3], 16).unwrap_or_default()
+}
+
 fn has_kubectl() -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|directory| directory.join("kubectl").is_file())
 }
 
+/// Opens a TCP connection to the URL `server`. Returns `None` if it is invalid or unreachable.
 async fn connect(server: &str) -> Option<TcpStream> {
     let url: http::Uri = server.parse().ok()?;
     TcpStream::connect(format!("{}:{}", url.host()?, url.port_u16().unwrap_or(443))).await.ok()

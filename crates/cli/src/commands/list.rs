@@ -50,7 +50,8 @@ impl Summary {
     }
 }
 
-/// Summarizes the control planes in the default state directories.
+/// Summarizes the control planes in the default state directories. There are none if the parent of
+/// those directories is missing or unreadable.
 pub(crate) async fn list_local() -> Vec<Summary> {
     let Some(entries) = state_root().and_then(|root| root.read_dir().ok()) else { return Vec::new() };
     let directories: BTreeSet<_> = entries.flatten().map(|entry| entry.path()).collect();
@@ -92,7 +93,8 @@ pub(crate) async fn list_hosted(access: &Access<()>, all_namespaces: bool) -> Re
     Ok(summaries)
 }
 
-/// Kept state is no fault, because it is the default result of an uninstall.
+/// Summarizes an uninstalled release. It counts as healthy, because an uninstall keeps state by
+/// default.
 fn uninstalled(release: ReleaseId, state: &KeptState) -> Summary {
     Summary {
         namespace: Some(release.namespace),
@@ -105,6 +107,7 @@ fn uninstalled(release: ReleaseId, state: &KeptState) -> Summary {
     }
 }
 
+/// Summarizes a control plane. If its status could not be read, it is unknown and not healthy.
 fn summarize(namespace: Option<String>, name: String, status: Result<ControlPlaneStatus>) -> Summary {
     let unknown =
         Summary { namespace, name, health: "Unknown".to_owned(), backup: "Unknown", ..Summary::default() };
@@ -129,6 +132,7 @@ fn summarize(namespace: Option<String>, name: String, status: Result<ControlPlan
 
 /// Returns the version that an API server serves, if it has reported one.
 fn version(server: &InstanceStatus) -> Option<String> {
+    // A supervisor reports the version of its binary only while it emulates an older one.
     let suffix = if server.signals.binary_version.is_some() { "(emulated)" } else { "" };
     Some(server.signals.kubernetes_version.clone()? + suffix)
 }
@@ -143,9 +147,10 @@ fn backup_state(status: &ControlPlaneStatus) -> &'static str {
     let Some(service) = status.of(Component::EtcdBackup).max_by_key(|it| it.ready) else { return "Off" };
     let Some(backup) = &service.backup else { return "Unknown" };
 
+    let is_restorable = backup.earliest.is_some();
     if backup.verification_failure.is_some() {
         "Damaged"
-    } else if service.ready && backup.failure.is_none() && backup.earliest.is_some() {
+    } else if service.ready && backup.failure.is_none() && is_restorable {
         "OK"
     } else {
         "NotReady"
@@ -177,6 +182,7 @@ fn table_row(summary: &Summary) -> String {
         &summary.reason,
     ];
 
-    // The text comes from other people's Pods, so it could be huge or have several lines.
+    // Each cell is cut to 200 characters on one line, because its text can come from any user's
+    // Pods.
     cells.map(|cell| format!("{cell:.200}").replace(char::is_whitespace, " ")).join("\t")
 }

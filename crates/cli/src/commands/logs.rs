@@ -1,6 +1,7 @@
 //! `pilothouse logs`.
 
 use std::io::Write as _;
+use std::ops::ControlFlow;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -45,8 +46,8 @@ impl Target {
         let mut missing = 0;
         while let Some(result) = results.next().await {
             match result {
-                Ok(true) => {}
-                Ok(false) => break,
+                Ok(ControlFlow::Continue(())) => {}
+                Ok(ControlFlow::Break(())) => break,
                 // A Pod on a lost node must not hide the other logs.
                 Err(error) => {
                     print_stderr(&format!("pilothouse: {}", error_chain(&*error)));
@@ -60,14 +61,14 @@ impl Target {
     }
 }
 
-/// Prints the log of one Pod. Returns false if stdout is closed.
+/// Prints the log of one Pod. Returns `Break` if stdout is closed.
 async fn print_log(
     api: &Api<Pod>,
     pod: &Pod,
     wanted: &LogRequest,
     has_prefix: bool,
     timeout: Duration,
-) -> Result<bool> {
+) -> Result<ControlFlow<()>> {
     let name = pod.name_any();
     let options = LogParams {
         container: container(pod),
@@ -83,14 +84,14 @@ async fn print_log(
         let mut line = prefix.clone().into_bytes();
         let read = log.as_mut().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await;
         if read.with_context(|| format!("cannot read pods/{name}/log"))? == 0 {
-            return Ok(true);
+            return Ok(ControlFlow::Continue(()));
         }
 
         if !line.ends_with(b"\n") {
             line.push(b'\n');
         }
         if !output_is_open(stdout().write_all(&line))? {
-            return Ok(false);
+            return Ok(ControlFlow::Break(()));
         }
     }
 }

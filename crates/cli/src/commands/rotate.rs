@@ -1,4 +1,6 @@
-//! `pilothouse rotate`. Helm owns the sequence numbers of a release, so a release is not changed.
+//! `pilothouse rotate`. A rotation starts when the sequence number of its keys is raised.
+//!
+//! The numbers of a release are Helm values, so for a release the command only prints the new value.
 
 use anyhow::{Context as _, Result};
 use base_names::Component;
@@ -11,8 +13,8 @@ use crate::local::{check_not_in_progress, next_number, revoke_admin_kubeconfigs,
 use crate::status::{Access, HostedControlPlane};
 
 impl Target {
-    /// Starts a rotation of `keys`, or without them revokes the admin kubeconfigs, and returns a
-    /// message. For a release, returns the Helm value instead, and explains it on stderr.
+    /// Starts a rotation of `keys`, and returns a message. `None` revokes the admin kubeconfigs.
+    /// For a release, returns the Helm value instead, and explains it on stderr.
     pub(crate) async fn rotate(&self, keys: Option<RotationTarget>) -> Result<String> {
         match (self, keys) {
             (Self::Hosted(access), _) => self.helm_value(access, keys).await,
@@ -32,16 +34,19 @@ impl Target {
         }
     }
 
+    /// Returns the YAML that sets the next sequence number of `keys` (`None`: of the admin
+    /// kubeconfig).
     async fn helm_value(&self, access: &Access, keys: Option<RotationTarget>) -> Result<String> {
         let mut hosted = HostedControlPlane::open(access).await?;
         let status = hosted.status().await?;
 
-        // After a rollback or a restore, the number in the values is not the one in use.
-        let mut current = None;
+        // The certificate authorities are asked, because after a rollback or a restore the number in
+        // the values is not the one in use.
+        let mut reported = Vec::new();
         for authority in status.of(Component::CertificateAuthority) {
-            current = current.max(number_in_use(authority, keys)?);
+            reported.extend(number_in_use(authority, keys)?);
         }
-        let current = current.with_context(|| {
+        let current = reported.into_iter().max().with_context(|| {
             let status = self.command("status");
             format!("no certificate authority reports the current sequence number; `{status}` shows why")
         })?;
@@ -54,7 +59,8 @@ impl Target {
             None => "adminKubeconfig",
         };
 
-        // A command with --set would be undone by the next upgrade from the values file.
+        // The advice is not `helm upgrade --set`, which the next upgrade from the values file would
+        // undo.
         print_stderr(&format!(
             "Nothing has changed yet, because Helm owns this setting. Set the value below in your\n\
              values file. Apply that file with `helm upgrade` or your GitOps tool.\n\
@@ -65,7 +71,7 @@ impl Target {
     }
 }
 
-/// Returns the sequence number of `keys`, or without them that of the admin kubeconfig, if `authority`
+/// Returns the sequence number of `keys`, or for `None` that of the admin kubeconfig, if `authority`
 /// reports it. Fails while `keys` are being rotated.
 fn number_in_use(authority: &InstanceStatus, keys: Option<RotationTarget>) -> Result<Option<u64>> {
     let Some(keys) = keys else {

@@ -86,6 +86,7 @@ impl Target {
         match self {
             Self::Hosted(access) => AdminKubeconfig::of_release(access).await,
             Self::Local(paths, name) => {
+                // A missing or foreign control plane gets its own error, instead of "cannot read".
                 read_manifest(paths, name)?;
                 let path = paths.kubeconfig().display().to_string();
                 let text = std::fs::read_to_string(paths.kubeconfig()).with_context(|| {
@@ -159,12 +160,14 @@ fn flag(name: &str, value: Option<impl AsRef<Path>>) -> String {
     value.map_or_else(String::new, |value| format!(" {name} {}", shell_quote(value.as_ref())))
 }
 
-/// Starts a command line that reaches the release's namespace from any shell.
-pub(crate) fn management_kubectl(to: &Connection) -> String {
-    let files = match to.source.files.as_str() {
+/// Returns `kubectl` with the kubeconfig, context and namespace of `connection`, so that a suggested
+/// command works in any shell.
+pub(crate) fn management_kubectl(connection: &Connection) -> String {
+    let files = match connection.source.files.as_str() {
+        // The connection uses a Pod's service account.
         "" => String::new(),
         files => format!("KUBECONFIG={} ", shell_quote(files.as_ref())),
     };
-    let context = flag("--context", to.source.context.as_ref());
-    format!("{files}kubectl{context}{}", flag("--namespace", Some(&to.namespace)))
+    let context = flag("--context", connection.source.context.as_ref());
+    format!("{files}kubectl{context}{}", flag("--namespace", Some(&connection.namespace)))
 }

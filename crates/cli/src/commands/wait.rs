@@ -35,19 +35,19 @@ impl Target {
         ignored: &[Component],
         first_report: Duration,
     ) -> Result<Verdict> {
-        // This outlives the polling, so that a timeout can report it.
+        // The list is declared outside `polling`, so that the error of a timeout can include it.
         let mut outstanding = vec!["the first status".to_owned()];
         let polling = async {
             let mut observer = self.observer().await?;
             let mut next_report = Instant::now() + first_report;
-            let mut has_worked = false;
+            let mut has_read_status = false;
             let mut blocked = Blocked::default();
 
             loop {
                 outstanding = match observer.status().await {
                     Ok(mut status) => {
                         status.instances.retain(|instance| !ignored.contains(&instance.component));
-                        has_worked = true;
+                        has_read_status = true;
 
                         let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
                         if let Some(fatal) = blocked.check(&verdict, Instant::now()) {
@@ -60,7 +60,7 @@ impl Target {
                         }
                         lines
                     }
-                    Err(error) if is_temporary(&error, has_worked) => vec![error_chain(&*error)],
+                    Err(error) if is_temporary(&error, has_read_status) => vec![error_chain(&*error)],
                     Err(error) => return Err(error),
                 };
 
@@ -95,13 +95,19 @@ impl Target {
             return vec!["no API server reaches etcd".to_owned()];
         }
 
-        // A user who cannot read the kubeconfig has no need to wait for its replacement.
+        // Number 1 is the first kubeconfig, so only a higher number means a revocation. A user who
+        // cannot read the kubeconfig has no need to wait for its replacement.
         let number = status.admin_number();
-        if number > 1 && self.kubeconfig().await.is_ok_and(|it| admin_number(&it.text) < Some(number)) {
+        if number > 1 && self.kubeconfig().await.is_ok_and(|it| is_outdated(&it.text, number)) {
             return vec![format!("the stored admin kubeconfig does not have number {number} yet")];
         }
         Vec::new()
     }
+}
+
+/// Returns whether an admin kubeconfig has a lower sequence number than `wanted`, or none at all.
+fn is_outdated(kubeconfig: &str, wanted: u64) -> bool {
+    admin_number(kubeconfig).is_none_or(|number| number < wanted)
 }
 
 fn with_remedy(finding: &Finding) -> String {
@@ -111,11 +117,13 @@ fn with_remedy(finding: &Finding) -> String {
     }
 }
 
-fn is_temporary(error: &anyhow::Error, has_worked: bool) -> bool {
+/// Returns whether polling continues after `error`. `has_read_status` is true if an earlier round
+/// has succeeded.
+fn is_temporary(error: &anyhow::Error, has_read_status: bool) -> bool {
     match error.downcast_ref() {
         Some(HostedError::Call { .. } | HostedError::Timeout { .. }) => true,
         // Credentials can expire during a long wait. The next round reads them again.
-        Some(HostedError::Unauthorized { .. }) => has_worked,
+        Some(HostedError::Unauthorized { .. }) => has_read_status,
         _ => false,
     }
 }

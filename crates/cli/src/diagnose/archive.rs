@@ -85,7 +85,8 @@ impl Archive {
 /// Returns at most the last `limit` bytes. A partial first line is dropped, because the redaction
 /// rules would not recognize it.
 fn last_lines(log: &[u8], limit: usize) -> &[u8] {
-    // The tail has one more byte, which shows whether the first line is complete.
+    // The tail starts one byte early. If that byte is a newline, the line after it is complete and
+    // kept.
     let Some(cut) = log.len().checked_sub(limit + 1) else { return log };
     let tail = &log[cut..];
     match tail.iter().position(|byte| *byte == b'\n') {

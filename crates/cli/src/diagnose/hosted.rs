@@ -1,4 +1,4 @@
-//! Collects from a release in a management cluster. It reads no Secret, so it needs no permission to.
+//! Collects from a release in a management cluster. No Secret is read.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -64,6 +64,14 @@ pub(crate) async fn collect_hosted(access: &Access) -> Result<Archive> {
     Ok(collector.archive)
 }
 
+/// The log of one run of a container.
+struct LogSource {
+    /// The name in the archive.
+    name: String,
+    /// The path and query, relative to the Pods of the namespace.
+    url: String,
+}
+
 /// Adds the sources of a release to an archive. A source that cannot be read becomes a problem in it.
 struct Collector<'a> {
     archive: Archive,
@@ -74,8 +82,8 @@ struct Collector<'a> {
 }
 
 impl Collector<'_> {
-    /// Adds the lists of [`RESOURCES`]. Returns the logs of the listed Pods, as [`logs_of`] does.
-    async fn add_objects(&mut self) -> Vec<(String, String)> {
+    /// Adds the lists of [`RESOURCES`]. Returns the logs that the listed Pods have.
+    async fn add_objects(&mut self) -> Vec<LogSource> {
         let mut logs = Vec::new();
         for (api, resource) in RESOURCES {
             let path = format!(
@@ -121,11 +129,11 @@ impl Collector<'_> {
     }
 
     /// Requests all logs at the same time.
-    async fn add_logs(&mut self, logs: Vec<(String, String)>) {
+    async fn add_logs(&mut self, logs: Vec<LogSource>) {
         let mut requests = JoinSet::new();
-        for (name, query) in logs {
+        for LogSource { name, url } in logs {
             let path = format!(
-                "/api/v1/namespaces/{}/pods/{query}&tailLines={TAIL_LINES}&limitBytes={MAX_LOG_BYTES}",
+                "/api/v1/namespaces/{}/pods/{url}&tailLines={TAIL_LINES}&limitBytes={MAX_LOG_BYTES}",
                 self.namespace
             );
             let log = get(self.client.clone(), path, self.timeout.max(MIN_LOG_TIMEOUT));
@@ -154,7 +162,7 @@ impl Collector<'_> {
 }
 
 /// Returns the body of a response. The error is a message.
-async fn get(client: Client, path: String, limit: Duration) -> Result<Vec<u8>, String> {
+async fn get(client: Client, path: String, timeout: Duration) -> Result<Vec<u8>, String> {
     let request = http::Request::get(path).body(Body::empty()).map_err(|error| error.to_string())?;
     // `Client::request_text` would reject a log that is not valid UTF-8.
     let exchange = async {
@@ -162,8 +170,9 @@ async fn get(client: Client, path: String, limit: Duration) -> Result<Vec<u8>, S
         Ok((response.status(), response.into_body().collect_bytes().await?))
     };
 
-    let response =
-        tokio::time::timeout(limit, exchange).await.map_err(|_| format!("no response within {limit:?}"))?;
+    let response = tokio::time::timeout(timeout, exchange)
+        .await
+        .map_err(|_| format!("no response within {timeout:?}"))?;
     let (status, body) = response.map_err(|error: kube::Error| describe_kube_error(&error))?;
 
     if status.is_success() {
@@ -173,9 +182,9 @@ async fn get(client: Client, path: String, limit: Duration) -> Result<Vec<u8>, S
     Err(format!("{status}: {}", text(&rejection["message"])))
 }
 
-/// Returns the name in the archive and the relative URL of each log of a Pod. Sidecars that an
-/// operator has added are skipped, because nothing is known about what they log.
-fn logs_of(pod: &Value) -> Vec<(String, String)> {
+/// Returns the logs of a Pod's current and previous containers. Sidecars that an operator has added
+/// are skipped, because nothing is known about what they log.
+fn logs_of(pod: &Value) -> Vec<LogSource> {
     let name = text(&pod["metadata"]["name"]);
     let component = text(&pod["metadata"]["labels"][labels::COMPONENT]);
     let statuses =
@@ -189,19 +198,21 @@ fn logs_of(pod: &Value) -> Vec<(String, String)> {
         }
 
         let file = format!("{name}/{container}");
-        let query = format!("{name}/log?container={container}");
-        if status["lastState"]["terminated"].is_object() {
-            logs.push((format!("{file}.previous"), format!("{query}&previous=true")));
+        let url = format!("{name}/log?container={container}");
+        let has_previous_log = status["lastState"]["terminated"].is_object();
+        let has_current_log = !status["state"]["waiting"].is_object();
+        if has_previous_log {
+            logs.push(LogSource { name: format!("{file}.previous"), url: format!("{url}&previous=true") });
         }
-        if !status["state"]["waiting"].is_object() {
-            logs.push((file, query));
+        if has_current_log {
+            logs.push(LogSource { name: file, url });
         }
     }
     logs
 }
 
 /// Formats the Events of a release's objects, oldest first. Events have no labels, and their Pod may
-/// be gone, so they are selected by name. A claim's name has the Pod's name after a prefix.
+/// be gone, so they are selected by name. A volume claim is named `data-` plus its Pod's name.
 fn event_lines(list: &Value, release: &str) -> String {
     let prefixes = [format!("{release}-"), format!("data-{release}-")];
     let mut events: Vec<&Value> = items(&list["items"]).collect();
@@ -235,10 +246,12 @@ fn last_seen(event: &Value) -> String {
     times.into_iter().find_map(Value::as_str).unwrap_or_default().to_owned()
 }
 
+/// Returns the elements of an array. A missing field has none.
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
+/// Returns a string field. A missing field is empty.
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
@@ -259,7 +272,7 @@ mod tests {
                 ],
             },
         });
-        let names: Vec<String> = logs_of(&pod).into_iter().map(|(name, _)| name).collect();
+        let names: Vec<String> = logs_of(&pod).into_iter().map(|log| log.name).collect();
         assert_eq!(names, ["demo-etcd-0/install", "demo-etcd-0/etcd.previous"]);
     }
 

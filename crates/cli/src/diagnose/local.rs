@@ -31,6 +31,7 @@ pub(crate) async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Res
         let file = path.file_name().unwrap_or_default().to_string_lossy();
         match serde_json::from_slice(&content) {
             Ok(value) => archive.add_json(&file, value),
+            // The file is missing or empty, or `read` has already recorded a problem.
             Err(_) if content.is_empty() => {}
             Err(_) => archive.add_text(&file, &String::from_utf8_lossy(&content)),
         }

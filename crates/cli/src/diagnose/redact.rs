@@ -42,6 +42,7 @@ impl Redactor {
         Ok(Self { rules, sensitive_name: compile(r"^[\w./-]*NAME$")? })
     }
 
+    /// Returns `text` with every match of [`RULES`] redacted.
     pub(crate) fn text(&self, text: &str) -> String {
         let replacement = format!("${{keep}}{REDACTED}");
         self.rules
@@ -60,22 +61,24 @@ impl Redactor {
     }
 
     fn array(&self, items: &mut [Value]) {
-        // The value of a flag can be the next argument.
-        let mut follows_flag = false;
+        // In a list of arguments such as `["--token", "abc"]`, the credential follows its flag.
+        let mut follows_sensitive_flag = false;
         for item in items {
-            let is_flag =
+            let is_sensitive_flag =
                 item.as_str().is_some_and(|it| it.starts_with('-') && self.sensitive_name.is_match(it));
-            self.field(item, follows_flag);
-            follows_flag = is_flag;
+            self.field(item, follows_sensitive_flag);
+            follows_sensitive_flag = is_sensitive_flag;
         }
     }
 
     fn object(&self, fields: &mut Map<String, Value>) {
-        // The annotation is a copy of the object as one string, and the managed fields are noise.
+        // The annotation repeats the object as one string, in which the rules for fields would not
+        // apply. The managed fields are only noise.
         fields.remove("kubectl.kubernetes.io/last-applied-configuration");
         fields.remove("managedFields");
 
-        // Environment variables and the headers of probes have a name and a value.
+        // Environment variables and the headers of probes have exactly a name and a value. Any such
+        // value can be a credential, whatever its name.
         let is_variable = fields.contains_key("name") && fields.len() == 2;
         for (name, field) in fields {
             let is_sensitive = (is_variable && name == "value") || self.sensitive_name.is_match(name);

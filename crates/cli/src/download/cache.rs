@@ -14,7 +14,8 @@ use futures_util::future::try_join_all;
 use crate::download::client::Client;
 use crate::download::release::{Artifact, ETCD_BINARIES, KUBERNETES_BINARIES, Mirror, Release};
 
-/// The longest wait for another process that downloads the same release: 400 MB at 1 Mbit/s.
+/// The longest wait for another process that downloads the same release. It allows for 400 MB at
+/// 1 Mbit/s.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(3600);
 const CANNOT_WRITE: &str = "cannot write to the download cache; free disk space or set PILOTHOUSE_CACHE";
 
@@ -80,7 +81,7 @@ impl Download {
         }
         staging.unpack_etcd(&self.fetch(&client, &archive, &archive_checksum).await?, &archive.url)?;
 
-        // The directory exists only if a user has deleted some of its binaries.
+        // An incomplete directory would block the rename. It exists if a user has deleted a binary.
         remove_directory(&self.directory())?;
         fs::rename(&staging.0, self.directory()).with_context(|| cannot_update(&self.directory()))
     }
@@ -97,6 +98,7 @@ impl Download {
         KUBERNETES_BINARIES.iter().chain(&ETCD_BINARIES).all(|name| directory.join(name).is_file())
     }
 
+    /// Takes the lock of this release. Reports the wait if another process holds it.
     async fn lock(&self) -> Result<FileLock, FileError> {
         base_fs::create_private_directory(&self.cache)?;
         let path = self.directory().with_added_extension("lock");
@@ -154,6 +156,7 @@ impl Drop for Staging {
     }
 }
 
+/// Removes a directory with its content, if it exists.
 fn remove_directory(path: &Path) -> Result<()> {
     match fs::remove_dir_all(path) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => Err(source).context(cannot_update(path)),

@@ -43,6 +43,7 @@ impl Client {
                 .read_timeout(READ_TIMEOUT)
                 // A redirect must not downgrade HTTPS to HTTP.
                 .https_only(!plain_http);
+            // A proxy cannot reach a mirror on this machine's loopback address.
             if mirror.is_some_and(Mirror::is_loopback) { builder.no_proxy() } else { builder }
         };
 
@@ -84,6 +85,7 @@ impl Client {
         Ok(body)
     }
 
+    /// Returns the body at `url`. Fails with [`Unreachable`] if the host does not respond.
     async fn get(&self, url: &str, max_bytes: usize, progress: &ProgressBar) -> Result<Vec<u8>> {
         let interrupted = |error: reqwest::Error| {
             anyhow!(error.without_url())

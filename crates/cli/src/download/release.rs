@@ -54,6 +54,7 @@ impl Release {
         self.kubernetes.to_string()
     }
 
+    /// The minor version of Kubernetes, such as `1.37`.
     fn series(&self) -> String {
         self.kubernetes.effective().series()
     }
@@ -103,6 +104,7 @@ impl FromStr for Release {
         }
 
         let kubernetes: KubernetesVersion = text.parse().map_err(|_| UnsupportedVersion)?;
+        // etcd's version comes from the newest pinned release of the same or an older minor version.
         let closest = PINNED.into_iter().rfind(|it| it.kubernetes.minor() <= kubernetes.minor());
         closest.map(|pinned| Self { kubernetes, ..pinned }).ok_or(UnsupportedVersion)
     }
@@ -147,6 +149,7 @@ impl FromStr for Mirror {
     }
 }
 
+/// Returns the URL of a file on the mirror, or else on its official host.
 fn locate(host_and_path: &str, mirror: Option<&Mirror>) -> String {
     match mirror {
         Some(mirror) => format!("{}/{host_and_path}", mirror.0.as_str().trim_end_matches('/')),
@@ -175,6 +178,7 @@ pub(crate) fn find_checksum(text: &str, name: &str) -> Option<String> {
 fn checksum_in_line<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     let mut words = line.split_whitespace();
     let checksum = words.next()?;
+    // `sha256sum` writes `*` before a name in binary mode, and a name can start with `./`.
     match words.next() {
         Some(file) if file.trim_start_matches(['*', '.', '/']) != name => None,
         _ => Some(checksum),

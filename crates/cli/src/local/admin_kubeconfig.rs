@@ -1,7 +1,10 @@
 //! Writes the admin kubeconfig, with embedded credentials.
 //!
 //! The certificate is renewed at half its lifetime and when a CA is rotated. Failed writes are
-//! retried. During a revocation, the file stays until cluster-bootstrap has authorized the new one.
+//! retried.
+//!
+//! Each admin certificate has a sequence number, and a revocation raises it. cluster-bootstrap binds
+//! the current number to cluster-admin. The old file stays until the new number is bound.
 
 use std::path::Path;
 use std::time::Duration;
@@ -37,16 +40,16 @@ pub(crate) async fn maintain(
     kubeconfig.store().await;
 
     let (changes, mut renewals) = mpsc::channel(4);
-    let follow = async {
+    let store_renewals = async {
         while renewals.recv().await.is_some() {
             kubeconfig.store().await;
         }
     };
-    let pause = || base_wait::next_tick(Duration::from_secs(1));
+    let next_poll = || base_wait::next_tick(Duration::from_secs(1));
     tokio::select! {
         never = renewer.run(changes) => match never {},
-        never = base_fs::watch_files(renewer.published_files(), pause) => match never {},
-        () = follow => {}
+        never = base_fs::watch_files(renewer.published_files(), next_poll) => match never {},
+        () = store_renewals => {}
     }
 }
 
@@ -67,6 +70,7 @@ fn renewer(authority_url: String, paths: &StatePaths) -> CertificateRenewer {
         shared_keys: Vec::new(),
         bundles: vec![(Authority::Cluster, ReloadBehavior::OwnClient)],
     };
+    // The renewer needs a registry for its status, but nothing serves this one.
     let registry = StatusRegistry::new(SELF, Component::CertificateAuthority, base_telemetry::VERSION);
     CertificateRenewer::new(configuration, registry)
 }
@@ -89,6 +93,7 @@ async fn retry<E: std::error::Error>(message: &str, mut attempt: impl AsyncFnMut
     }
 }
 
+/// Renders the renewer's current certificate into the kubeconfig file.
 struct Kubeconfig<'a> {
     renewer: &'a CertificateRenewer,
     plan: &'a Plan,
@@ -104,22 +109,30 @@ impl Kubeconfig<'_> {
         self.written.send_replace(true);
     }
 
+    /// Writes the kubeconfig. During a revocation, first waits until the stored one has lost its
+    /// permissions, because the new one has none before that.
     async fn write(&self) -> Result<(), FileError> {
         loop {
             let rendered = self.render()?;
-            let stored = stored_number(self.paths);
-            let is_revocation = stored.is_some() && stored < admin_number(&rendered);
+            let must_wait = match (stored_number(self.paths), admin_number(&rendered)) {
+                (Some(stored), Some(new)) if stored < new => !self.is_revoked(stored).await,
+                // This is the first kubeconfig, or a renewal.
+                _ => false,
+            };
 
-            // The new kubeconfig of a revocation has no permissions until its number is bound. Once
-            // a higher number is bound, the stored kubeconfig is useless.
-            if !is_revocation || self.bound_number().await > stored {
+            if !must_wait {
                 return base_fs::write_private(&self.paths.kubeconfig(), rendered.as_bytes());
             }
             tokio::time::sleep(BINDING_POLL_INTERVAL).await;
         }
     }
 
-    /// The sequence number that cluster-bootstrap has bound to cluster-admin.
+    /// Returns whether cluster-bootstrap is known to have bound a higher number than `number`.
+    async fn is_revoked(&self, number: u64) -> bool {
+        self.bound_number().await.is_some_and(|bound| bound > number)
+    }
+
+    /// The sequence number that cluster-bootstrap has bound to cluster-admin, if it reports one.
     async fn bound_number(&self) -> Option<u64> {
         let statuses = collect_status(self.plan, self.paths).await.ok()?;
         statuses

@@ -53,9 +53,9 @@ pub(crate) async fn start_in_background(daemon: &Daemon, display: &mut Display) 
 
     // The log also holds earlier runs, whose errors must not be reported for this one.
     let log = daemon.paths.log(SELF);
-    let begins_at = std::fs::metadata(&log).map_or(0, |metadata| metadata.len());
+    let start_of_this_run = std::fs::metadata(&log).map_or(0, |metadata| metadata.len());
 
-    // The background process removes the file.
+    // The values are passed in a file, which the background process removes after reading it.
     let values = daemon.paths.instance(SELF).join(format!("values-{}.json", std::process::id()));
     base_fs::write_private(&values, serde_json::json!(daemon.values).to_string().as_bytes())?;
 
@@ -66,31 +66,32 @@ pub(crate) async fn start_in_background(daemon: &Daemon, display: &mut Display) 
         .own_session()
         .death_signal(None)
         .start()?;
-    // Dropping a `Child` kills the process.
+    // Dropping a `Child` would kill the process, which must outlive this command.
     let mut child = ManuallyDrop::new(child);
 
     let ready = tokio::time::timeout(daemon.timeout, until_ready(child.pid(), daemon, display));
     tokio::select! {
         ready = ready => ready.unwrap_or_else(|_elapsed| Err(timeout_error(daemon))),
         exit = child.wait() => {
-            let tail = log_files::tail(&log, begins_at, TAIL_LINES);
+            let tail = log_files::tail(&log, start_of_this_run, TAIL_LINES);
             Err(exit_error(exit?, &tail, daemon))
         }
     }
 }
 
+/// Shows the progress of the background process `pid`, until its pid file says that it is ready.
 async fn until_ready(pid: u32, daemon: &Daemon, display: &mut Display) -> Result<()> {
     loop {
         // Until the process has written its pid file, the directory describes an earlier run.
-        let own = PidFile::read_running(&daemon.paths, SELF).filter(|file| file.process.pid == pid);
-        if let Some(own) = own
+        let pid_file = PidFile::read_running(&daemon.paths, SELF).filter(|file| file.process.pid == pid);
+        if let Some(pid_file) = pid_file
             && let Ok(manifest) = read_manifest(&daemon.paths, &daemon.name)
         {
             let plan = Plan::recorded(&manifest, &daemon.paths);
             let statuses = collect_status(&plan, &daemon.paths).await?;
             display.show(statuses.iter().map(Row::starting).collect());
 
-            if own.ready {
+            if pid_file.ready {
                 display.message(&ready_message(&manifest, &daemon.paths));
                 return Ok(());
             }
@@ -110,6 +111,7 @@ fn timeout_error(Daemon { name, paths, timeout, .. }: &Daemon) -> anyhow::Error 
     )
 }
 
+/// Explains why the background process has exited before it was ready. `tail` is the end of its log.
 fn exit_error(exit: ChildExit, tail: &str, Daemon { name, paths, .. }: &Daemon) -> anyhow::Error {
     let how = match exit {
         // `up` exits with 0 only after a stop request.

@@ -71,6 +71,7 @@ pub(crate) async fn rotate_periodically(plan: &Plan, paths: &StatePaths, clock: 
 
 /// The retry state of a token that could not be rotated.
 struct Failure {
+    /// The last error in the log, so that it is not repeated. Empty before the first.
     logged: String,
     backoff: Backoff,
     not_before: Instant,
@@ -84,6 +85,7 @@ impl Default for Failure {
 }
 
 impl Failure {
+    /// Delays the next attempt, and logs `error` if it is new.
     fn record(&mut self, instance: &str, error: &RegistryError) {
         self.not_before = Instant::now() + self.backoff.next_delay();
 
@@ -99,8 +101,10 @@ impl Failure {
     }
 }
 
-/// Lists all clients of the certificate authority. `pilothouse` requests the admin certificate, so
-/// it is enrolled as the certificate authority: it can read the CA keys anyway.
+/// Lists the instance name and the component of each client of the certificate authority.
+///
+/// `pilothouse` itself is enrolled with the component of the certificate authority, so that it may
+/// request the admin certificate. This grants nothing new, because it can read the CA keys anyway.
 fn callers(plan: &Plan) -> impl Iterator<Item = (&str, Component)> {
     plan.instances
         .iter()
@@ -109,6 +113,7 @@ fn callers(plan: &Plan) -> impl Iterator<Item = (&str, Component)> {
         .chain([(SELF, Component::CertificateAuthority)])
 }
 
+/// Returns the names of the enrolled callers, or none if the registry cannot be read.
 fn known_callers(paths: &StatePaths) -> Vec<String> {
     let Ok(entries) = std::fs::read_dir(paths.callers()) else { return Vec::new() };
     entries

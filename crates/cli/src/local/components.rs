@@ -21,7 +21,8 @@ const UPSTREAM_REMEDY: &str = "--components needs supported versions of etcd, ku
 const CLOUD_REMEDY: &str = "set cloudControllerManager.command to the path of the binary";
 const SUPERVISOR_REMEDY: &str = "put it in the same directory as pilothouse, or set --supervisors";
 
-/// Checks the upstream binaries and returns the version of kube-apiserver, with its emulation.
+/// Checks the upstream binaries. Returns the version of kube-apiserver, including the older version
+/// that it is configured to emulate.
 pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVersion> {
     let cloud = &settings.config().cloud_controller_manager;
     if cloud.enabled
@@ -54,7 +55,7 @@ pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVe
         }
     }
 
-    // Any supported version of etcd is accepted.
+    // Parsing has rejected an unsupported etcd. Its version need not match that of Kubernetes.
     etcd_version?;
     Ok(expected.emulating(settings.config().emulated_version())?)
 }
@@ -77,12 +78,13 @@ pub(crate) fn check_executable(path: &Path, remedy: &'static str) -> Result<()> 
     Ok(())
 }
 
+/// Runs a binary with `--version`, and parses the output.
 async fn version<T>(path: &Path, parse: fn(&str) -> Result<T, VersionError>) -> Result<T> {
     let spawn = Spawn::new(path).arguments(["--version"]);
     #[cfg(test)]
     let spawn = spawn.allow_any_thread();
 
-    // The future holds two pipe buffers, and four of these futures run at once.
+    // The future is boxed because it holds two pipe buffers, and four of these futures run at once.
     let captured = Box::pin(base_process::capture(&spawn, VERSION_TIMEOUT)).await.with_context(|| {
         format!("cannot run {} --version; check that the binary is built for this machine", path.display())
     })?;

@@ -42,7 +42,7 @@ pub(crate) enum Phase {
 }
 
 impl Phase {
-    /// An instance that alternates between these two phases is still in the same start.
+    /// Whether the instance is trying to become ready. One start can alternate between these phases.
     fn is_starting(self) -> bool {
         matches!(self, Self::NotReady | Self::Failed)
     }
@@ -142,9 +142,16 @@ enum Event {
 /// the API servers' connections, so a paused (Ctrl-S) or closed terminal must not affect it.
 #[derive(Default)]
 pub(crate) struct Display {
-    /// The queue of the thread, and a channel that closes when the thread exits.
-    thread: Option<(SyncSender<Event>, Receiver<()>)>,
-    queued: Vec<Row>,
+    /// `None` if the display is quiet, or if the thread could not be started. Nothing is shown then.
+    thread: Option<OutputThread>,
+    /// The rows that were last sent to the thread.
+    sent_rows: Vec<Row>,
+}
+
+struct OutputThread {
+    events: SyncSender<Event>,
+    /// Closes when the thread exits. Unlike a `JoinHandle`, it can be awaited with a timeout.
+    exited: Receiver<()>,
 }
 
 impl Display {
@@ -169,14 +176,15 @@ impl Display {
             let _running = running;
             Renderer::new(Printable(output), is_terminal).run(&received);
         });
-        Self { thread: spawned.ok().map(|_| (events, exited)), queued: Vec::new() }
+        let thread = if spawned.is_ok() { Some(OutputThread { events, exited }) } else { None };
+        Self { thread, sent_rows: Vec::new() }
     }
 
     /// Shows the current state of all instances.
     pub(crate) fn show(&mut self, rows: Vec<Row>) {
         // If the queue is full, the next call tries again.
-        if rows != self.queued && self.send(Event::Rows(rows.clone())) {
-            self.queued = rows;
+        if rows != self.sent_rows && self.send(Event::Rows(rows.clone())) {
+            self.sent_rows = rows;
         }
     }
 
@@ -185,14 +193,16 @@ impl Display {
         self.send(Event::Message(text.to_owned()));
     }
 
+    /// Queues an event without blocking. Returns false if the event is dropped.
     fn send(&self, event: Event) -> bool {
-        self.thread.as_ref().is_some_and(|(events, _)| events.try_send(event).is_ok())
+        self.thread.as_ref().is_some_and(|thread| thread.events.try_send(event).is_ok())
     }
 }
 
 impl Drop for Display {
     fn drop(&mut self) {
-        if let Some((events, exited)) = self.thread.take() {
+        if let Some(OutputThread { events, exited }) = self.thread.take() {
+            // Closing the queue makes the thread exit after its remaining output.
             drop(events);
             // A thread that is still blocked exits with the process.
             let _ = exited.recv_timeout(FLUSH_TIMEOUT);
@@ -205,10 +215,12 @@ struct Tracked {
     row: Row,
     /// When the instance last began to start or stop.
     since: Instant,
+    /// When the details were last printed since then, and the row at that time.
     reported: Option<(Instant, Row)>,
 }
 
 impl Tracked {
+    /// Whether the instance has failed, or is slow to start or stop.
     fn needs_details(&self, now: Instant) -> bool {
         match self.row.phase {
             Phase::Failed => true,
@@ -242,7 +254,8 @@ impl Tracked {
         Some(format!("{}: {}", self.row.name, self.row.detail))
     }
 
-    /// A new failure is reported at once, and any other change at most every [`SLOW_AFTER`].
+    /// Whether to print the details now. A new failure is reported at once, and any other change at
+    /// most every [`SLOW_AFTER`].
     fn is_report_due(&self, now: Instant) -> bool {
         let Some((reported_at, reported)) = &self.reported else { return true };
         let is_new_failure = self.row.phase == Phase::Failed && reported.phase != Phase::Failed;
@@ -332,6 +345,7 @@ impl<W: Write> Renderer<W> {
         self.draw(now);
     }
 
+    /// Updates the line of each component on a terminal. Other output gets only what has changed.
     fn draw(&mut self, now: Instant) {
         let mut rows = self.instances.iter().map(|tracked| &tracked.row);
         let first_unready = rows.find(|row| row.phase == Phase::NotReady).map(|row| row.component);
@@ -407,6 +421,8 @@ fn summarize(instances: &[Tracked], previous: Option<ComponentState>) -> (Compon
     }
 }
 
+/// Returns the symbol before a line: a check mark if the component has finished, and otherwise
+/// `busy`.
 fn mark(state: Option<ComponentState>, busy: &'static str) -> &'static str {
     if matches!(state, Some(ComponentState::Ready | ComponentState::Stopped)) { "✔" } else { busy }
 }

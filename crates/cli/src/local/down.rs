@@ -43,7 +43,7 @@ pub(crate) async fn down(
         return Ok(());
     }
 
-    let removed = what_a_purge_removes(name, manifest.as_ref().map(|it| it.settings.config()));
+    let purge_summary = what_a_purge_removes(name, manifest.as_ref().map(|it| it.settings.config()));
     let plan = manifest.map(|manifest| Plan::recorded(&manifest, paths));
 
     let was_running = holder.is_some();
@@ -55,15 +55,16 @@ pub(crate) async fn down(
         stop(&holder, plan.as_ref(), paths, display).await?;
     }
 
-    let left = leftovers::find(paths);
-    let any_left = !left.is_empty();
-    leftovers::stop(&left, paths, |line| display.message(line)).await;
+    // A `pilothouse` that was killed, now or earlier, can leave supervisors running.
+    let orphans = leftovers::find(paths);
+    leftovers::stop(&orphans, paths, |line| display.message(line)).await;
 
-    let stopped = if was_running || any_left { "is stopped" } else { "was not running" };
+    let stopped = if was_running || !orphans.is_empty() { "is stopped" } else { "was not running" };
     if purge {
-        // This creates at most the lock file, if a first start failed very early.
+        // The removal needs the directory's lock. `open_or_create` also accepts a directory without
+        // a manifest, as after a failed first start, and creates at most the lock file in it.
         StateDirectory::open_or_create(paths.clone(), name)?.remove()?;
-        display.message(&format!("The control plane {name} {stopped} and {removed}."));
+        display.message(&format!("The control plane {name} {stopped} and {purge_summary}."));
     } else {
         display.message(&format!(
             "The control plane {name} {stopped}; its data is kept in {}.",
@@ -97,12 +98,13 @@ fn what_a_purge_removes(name: &ClusterName, config: Option<&Config>) -> String {
     "all its data is removed".to_owned()
 }
 
-/// Finds the process that holds the lock through its pid file. The pid in the lock file is not
-/// enough: if the holder runs in a container or on another machine, that pid is an unrelated
-/// process here.
+/// Returns the process that holds the state directory's lock, or `None` if the lock is free.
+///
+/// The process is identified by its pid file. The pid in the lock file is not enough: if the holder
+/// runs in a container or on another machine, that pid is an unrelated process here.
 async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>> {
     let lock = paths.lock();
-    let named = async {
+    let search = async {
         loop {
             let Some(pid) = FileLock::holder(&lock)? else { return Ok(None) };
             if let Some(file) = PidFile::read(paths, SELF)
@@ -120,7 +122,7 @@ async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>> {
         }
     };
 
-    match tokio::time::timeout(PID_FILE_TIMEOUT, named).await {
+    match tokio::time::timeout(PID_FILE_TIMEOUT, search).await {
         Ok(found) => found,
         Err(_elapsed) => bail!(
             "cannot find the process that runs the control plane; if it runs in a container or on \
@@ -146,6 +148,7 @@ async fn stop(
 
     display.message(&format!("pilothouse did not exit within {timeout:?}; killing it."));
     signal(holder, Signal::SIGKILL)?;
+    // If the process survives even this, nothing more can be done about it.
     let _ = tokio::time::timeout(MARGIN, holder.exited()).await;
     Ok(())
 }
@@ -159,7 +162,8 @@ fn signal(holder: &ProcessHandle, signal: Signal) -> Result<()> {
 }
 
 /// Returns the longest time that an orderly shutdown can take. The stages run one after another, and
-/// each lasts as long as its slowest instance.
+/// each lasts as long as its slowest instance, but at least its default timeout. Without a plan,
+/// only the defaults count.
 fn shutdown_timeout(plan: Option<&Plan>) -> Duration {
     let instances = plan.map(|plan| plan.instances.as_slice()).unwrap_or_default();
     let mut timeout = MARGIN;

@@ -45,7 +45,7 @@ const QUOTA: &str = "64Gi";
 pub(crate) struct Drill {
     /// What to restore.
     pub(crate) source: Source,
-    /// The name of the source's KMS provider, if the backup's settings record lacks it.
+    /// The name of the source's KMS provider. It overrides the backup's settings record.
     pub(crate) kms_name: Option<String>,
     /// The directory with etcd and etcdutl.
     pub(crate) components: PathBuf,
@@ -96,6 +96,8 @@ impl Drill {
         outcome
     }
 
+    /// Restores the backup, and checks the content. Adds each started instance to `running`, so that
+    /// the caller can stop it even if this future is dropped.
     async fn restore(
         &self,
         paths: &StatePaths,
@@ -123,10 +125,11 @@ impl Drill {
         running.extend(plan.instances.iter().map(|instance| start(instance, &shared)));
         until_restored(&plan, &shared.views).await?;
 
-        let likely = expected.etcd_prefix.as_deref().map(KeySpace::new).unwrap_or_default();
+        let likely_key_space = expected.etcd_prefix.as_deref().map(KeySpace::new).unwrap_or_default();
         let mut content = Content::default();
+        // The plan has exactly one member.
         for member in plan.select(Component::Etcd.name()) {
-            content = Box::pin(read(member, paths, &encryption_keys, &likely))
+            content = Box::pin(read(member, paths, &encryption_keys, &likely_key_space))
                 .await
                 .context("cannot read from the restored etcd")?;
         }
@@ -145,7 +148,8 @@ impl Drill {
         Ok(DrillReport { passed: result.is_ok(), text })
     }
 
-    /// Returns the settings that a new control plane must have, according to the backup's record.
+    /// Returns the settings against which the restored data is checked, from the backup's record.
+    /// `--kms-name` replaces the recorded KMS provider, so the recorded resources do not apply then.
     fn expected(&self, recorded: RecordedSettings) -> ExpectedSnapshot {
         let etcd_prefix = recorded.api_server.as_ref().map(|api| api.etcd_prefix.clone());
         let (kms_name, kms_resources) = match (&self.kms_name, recorded.api_server.and_then(|api| api.kms)) {
@@ -194,7 +198,8 @@ impl Drill {
     }
 }
 
-/// Supervisors retry forever, but a drill fails at the first crash or rejection.
+/// Shows the progress until all instances are ready. Fails at the first crash or rejection of the
+/// data, because the supervisors would retry forever.
 async fn until_restored(plan: &Plan, views: &Views) -> Result<()> {
     let mut changes = views.changes();
     let mut display = Display::on_stderr();
@@ -210,7 +215,7 @@ async fn until_restored(plan: &Plan, views: &Views) -> Result<()> {
         }
 
         display.show(rows);
-        // `views` holds the sender.
+        // This cannot fail, because `views` holds the sender.
         let _open = changes.changed().await;
     }
     Ok(())
@@ -240,6 +245,8 @@ async fn read(
     let url = format!("https://{}", member.listener(PortUse::Secure));
     let client = etcd_api::MemberClient::new(&url, &files).await?;
 
+    // Data without a Kubernetes cluster is read under the default prefix. `Content::check` objects
+    // to it.
     let key_space = client.find_key_space(likely).await?.unwrap_or_default();
     let mut content = Content::new(keys, key_space.clone());
     let add = |key: &[u8], value: &[u8]| {

@@ -31,8 +31,10 @@ pub(crate) async fn control_plane_status(
     };
 
     Ok(ControlPlaneStatus {
+        // Each planned instance has a row, and the entries of a component add up.
         replicas: instances.iter().map(|it| (it.component, 1)).collect(),
-        // The certificate authority cannot read an unreadable request either.
+        // An unreadable file requests no rotation, because the certificate authority cannot read it
+        // either.
         requested: desired_keys(&paths.desired_keys()).unwrap_or_default(),
         problems: problem.into_iter().collect(),
         installation: Installation::Local { flags: paths.flags().to_owned() },
@@ -40,17 +42,20 @@ pub(crate) async fn control_plane_status(
     })
 }
 
-/// While `up` starts, a supervisor that has neither responded nor been restarted is not a fault.
+/// Marks the instances whose supervisor has neither responded nor been restarted. While `up` starts,
+/// that is not a fault.
 fn mark_as_preparing(instances: &mut [InstanceStatus]) {
     for instance in instances {
-        if instance.since.is_none() && instance.supervisor_restarts == 0 {
+        let has_responded = instance.since.is_some();
+        if !has_responded && instance.supervisor_restarts == 0 {
             instance.cause = Cause::Preparing;
             "its supervisor is starting".clone_into(&mut instance.reason);
         }
     }
 }
 
-/// Reports the start as expected progress, unless a fault holds it up.
+/// Reports the start as expected progress. Returns `None` if an instance is at fault, so that the
+/// verdict reports that fault instead.
 fn startup_progress(instances: &[InstanceStatus]) -> Option<Problem> {
     if instances.iter().any(is_at_fault) {
         return None;

@@ -87,7 +87,7 @@ fn replica(instance: &Instance) -> Value {
     json!({"name": instance.name, "health": instance.health(), "url": url, "peerURL": peer_url})
 }
 
-/// Returns `None` if the instance has no such listener.
+/// Returns the URL of a listener, or `None` if the instance lacks it. `listener` gives port 0 then.
 fn listener_url(instance: &Instance, port_use: PortUse) -> Option<String> {
     let address = instance.listener(port_use);
     if address.port() == 0 { None } else { Some(format!("https://{address}")) }
@@ -100,7 +100,7 @@ fn write_inline_files(
     manifest: &Manifest,
     paths: &StatePaths,
 ) -> Result<(), FileError> {
-    let file = |key: &str, content: &str| {
+    let write_file = |key: &str, content: &str| {
         let path: PathBuf = paths.instance(SELF).join(key);
         base_fs::write_private(&path, content.as_bytes()).map(|()| path.display().to_string())
     };
@@ -108,14 +108,15 @@ fn write_inline_files(
     for (key, scope) in key_scopes() {
         let Scope::FileContent { path_key } = scope else { continue };
         match values.remove(key) {
-            Some(Value::String(text)) if !text.is_empty() => values.set(path_key, file(key, &text)?),
+            Some(Value::String(text)) if !text.is_empty() => values.set(path_key, write_file(key, &text)?),
             Some(Value::Array(list)) if !list.is_empty() => {
-                values.set(path_key, file(key, &json!(list).to_string())?);
+                values.set(path_key, write_file(key, &json!(list).to_string())?);
             }
             _ => {}
         }
     }
 
+    // The audit values become a policy file, and flags that send the audit log to stdout.
     let api = &manifest.settings.config().api_server;
     if values.remove("apiServer.audit").is_some() && api.audit.enabled {
         let policy = json!({
@@ -125,7 +126,7 @@ fn write_inline_files(
             "rules": api.audit.rules,
         });
         let audit_flags = [
-            format!("--audit-policy-file={}", file("apiServer.audit", &policy.to_string())?),
+            format!("--audit-policy-file={}", write_file("apiServer.audit", &policy.to_string())?),
             "--audit-log-path=-".to_owned(),
         ];
         values.set("apiServer.extraArgs", [&audit_flags[..], &api.extra_args].concat());
@@ -134,7 +135,8 @@ fn write_inline_files(
 }
 
 /// Adds the values that make etcd start from a backup or a snapshot, if one is configured. `up` has
-/// staged the backup or snapshot. etcd only checks it, and never starts empty.
+/// already staged the data, so the user's `restore` and `import` values are replaced. etcd's
+/// supervisor only compares the data with `restore.expect`, and never starts empty.
 fn add_data_source(values: &mut Document, manifest: &Manifest) {
     let config = manifest.settings.config();
     let prefix = supervisor_flags::etcd_prefix(&config.api_server.extra_args);
@@ -153,15 +155,16 @@ fn add_data_source(values: &mut Document, manifest: &Manifest) {
         values.set("restore.expect.kmsResources", encrypted);
         values.set("restore.expect.etcdPrefix", prefix);
     } else if prefix != base_names::DEFAULT_ETCD_PREFIX {
-        // The settings record has the prefix only after an API server has been ready.
+        // etcd's supervisor is given a custom prefix directly, because the settings record has it
+        // only after an API server has been ready.
         values.set("restore.expect.etcdPrefix", prefix);
     }
 
     values.remove("import");
 }
 
-/// Returns the values for the check of an import. It compares some keys literally, so they need their
-/// defaults.
+/// Returns the values that an import compares with the settings of the old cluster. That check reads
+/// some keys literally, so their defaults are filled in here.
 fn compared_by_import(values: &Document, manifest: &Manifest) -> Document {
     let config = manifest.settings.config();
     let join_address = config.nodes.join_address.clone().or(manifest.settings.advertised());
@@ -184,11 +187,13 @@ fn for_instance(
     let Instance { name, component, ordinal, .. } = instance;
     let block = manifest.port_block;
 
+    // Only API servers get the client certificate for an external etcd.
     if *component != Component::KubeApiserver {
         values.remove(ETCD_CLIENT);
     }
     if *component == Component::EtcdBackup {
-        // As in the chart, the name in a store does not depend on the name in a cloud.
+        // As in the chart, backups are stored under the control plane's own name, even if the user's
+        // `clusterName` gives the cluster another name in a cloud.
         values.set("clusterName", manifest.name.as_str());
     }
 
@@ -210,6 +215,8 @@ fn for_instance(
     }
 
     let config = manifest.settings.config();
+    // As in the chart, a component with several replicas keeps its fast failover. etcd's supervisor
+    // counts the members itself.
     if *component != Component::Etcd && manifest.settings.values.replicas(*component) > 1 {
         values.remove("lowPower");
     }

@@ -18,7 +18,8 @@ pub(crate) struct Leftover {
 }
 
 impl Leftover {
-    /// Returns `None` unless the process in the instance's pid file is running.
+    /// Opens the process in the instance's pid file. Returns `None` if it has exited, or if it
+    /// cannot be inspected: a process whose identity is not verified must not get a signal.
     fn open(paths: &StatePaths, instance: String) -> Option<Self> {
         let handle = PidFile::read(paths, &instance)?.process.open().ok().flatten()?;
         let stage = match component_of(&instance) {
@@ -30,7 +31,8 @@ impl Leftover {
     }
 }
 
-/// Returns all running processes that match a pid file, except `pilothouse` itself.
+/// Returns all running processes that match a pid file, except `pilothouse` itself. Finds none if
+/// the directory of the pid files is missing or unreadable.
 pub(crate) fn find(paths: &StatePaths) -> Vec<Leftover> {
     let Ok(entries) = std::fs::read_dir(paths.run()) else { return Vec::new() };
     entries
@@ -81,6 +83,7 @@ fn signal(leftover: &Leftover, signal: Signal) {
     }
 }
 
+/// Returns the component in an instance name such as `etcd-0`.
 fn component_of(instance: &str) -> Option<Component> {
     let (name, _ordinal) = instance.rsplit_once('-')?;
     Component::from_name(name)

@@ -107,11 +107,13 @@ pub(crate) async fn print_logs(
         let mut older = Log { path: paths.rotated_log(name), prefix: prefix.clone(), offset: 0 };
         let mut log = Log { path: paths.log(name), prefix, offset: 0 };
         if let Some(lines) = request.tail {
+            // The rotated log supplies the lines that the current one lacks.
             let missing = log.skip_to_last(lines)?;
             older.skip_to_last(missing)?;
         }
 
-        if !older.print_new(output).await? || !log.print_new(output).await? {
+        let is_open = older.print_new(output).await? && log.print_new(output).await?;
+        if !is_open {
             return Ok(());
         }
         logs.push(log);
@@ -148,7 +150,7 @@ pub(crate) fn unknown_log_target(target: &str, known: &[String]) -> anyhow::Erro
     anyhow!("there is no {target} in this control plane; choose one of {}", known.join(", "))
 }
 
-/// Checks the result of printing a line. A closed pipe, as after `| head`, is no error.
+/// Checks the result of printing a line. Returns false if the pipe is closed, as after `| head`.
 pub(crate) fn output_is_open(written: io::Result<()>) -> Result<bool> {
     match written {
         Ok(()) => Ok(true),
@@ -177,9 +179,12 @@ pub(crate) fn tail(path: &Path, from: u64, lines: usize) -> String {
 /// The most that [`tail`] reads.
 const TAIL_BYTES: u64 = 64 * 1024;
 
+/// A log file that is being printed.
 struct Log {
     path: PathBuf,
+    /// Printed before each line.
     prefix: String,
+    /// The position, in bytes, of the next line to print.
     offset: u64,
 }
 
@@ -205,7 +210,7 @@ impl Log {
         }
     }
 
-    /// Skips to the last `lines` complete lines. Returns how many lines short of that the log is.
+    /// Skips to the last `lines` complete lines. Returns how many of them the log lacks.
     fn skip_to_last(&mut self, lines: usize) -> Result<usize> {
         let Some(mut reader) = self.open()? else { return Ok(lines) };
 
@@ -223,9 +228,9 @@ impl Log {
         }
 
         // The last entry is the start of the next line, which can be incomplete.
-        let whole = starts.len() - 1;
-        self.offset = starts[whole.saturating_sub(lines)];
-        Ok(lines.saturating_sub(whole))
+        let complete_lines = starts.len() - 1;
+        self.offset = starts[complete_lines.saturating_sub(lines)];
+        Ok(lines.saturating_sub(complete_lines))
     }
 
     /// Opens the log at the offset, or at the start after a rotation. Returns `None` if it is
@@ -238,6 +243,7 @@ impl Log {
         };
 
         let length = file.metadata().map_err(|source| self.unreadable(source))?.len();
+        // A rotation truncates the file.
         if length < self.offset {
             self.offset = 0;
         }

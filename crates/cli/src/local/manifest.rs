@@ -57,7 +57,7 @@ impl Settings {
         &self.values.config
     }
 
-    /// Returns the address for clients on other machines, if there is one.
+    /// Returns the preferred address for clients on other machines, if there is one.
     pub(crate) fn advertised(&self) -> Option<HostPort> {
         self.addresses().next()
     }
@@ -73,7 +73,8 @@ impl Settings {
         self.config().api_server.service.port
     }
 
-    /// Returns all addresses for clients on other machines.
+    /// Returns all addresses for clients on other machines: first the external ones, then those on
+    /// which `up` itself listens.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = HostPort> {
         let port = self.port();
         let advertised = self.config().advertise.endpoints.addresses.iter();

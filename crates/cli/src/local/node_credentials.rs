@@ -139,6 +139,7 @@ impl Drop for TemporaryEnrollment {
     }
 }
 
+/// Validates the node's name, and returns the identity under which the node is enrolled.
 fn caller(plan: &Plan, request: &NodeRequest) -> Result<Caller> {
     let name = request.node.clone();
     match name.parse() {
@@ -161,8 +162,10 @@ fn check_output(output: &Path) -> Result<()> {
         bail!("{} exists and holds no node credentials; name a new directory", output.display());
     }
 
-    // A user might store the kubelet's configuration in the same directory.
+    // A directory that does not exist yet has nothing to lose.
     let Ok(entries) = std::fs::read_dir(output) else { return Ok(()) };
+
+    // A user might store the kubelet's configuration in the same directory.
     for entry in entries.flatten() {
         let file = entry.file_name().to_string_lossy().into_owned();
         if !node_files::ALL.contains(&file.as_str()) {
@@ -175,6 +178,7 @@ fn check_output(output: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Returns the URL of the certificate authority, which every plan includes.
 pub(crate) fn authority_url(plan: &Plan) -> String {
     let authority = plan
         .instances
@@ -184,6 +188,8 @@ pub(crate) fn authority_url(plan: &Plan) -> String {
     format!("https://{}", authority.unwrap_or_default())
 }
 
+/// Requests the node's three certificates. Returns the name and content of each certificate and key
+/// file.
 async fn certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(String, Vec<u8>)>> {
     let mut contents = Vec::new();
     for (profile, certificate, key) in [
@@ -206,6 +212,7 @@ async fn certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(Strin
     Ok(contents)
 }
 
+/// Returns the file name and content of the kubeconfigs for the kubelet and for kube-proxy.
 fn kubeconfigs(name: &ClusterName, server: &str, node: &str) -> [(String, Vec<u8>); 2] {
     let render = |user: &str, certificate: &str, key: &str| {
         let paths = CredentialPaths {

@@ -29,6 +29,7 @@ const MAX_BYTES: u64 = 4096;
 impl PidFile {
     /// Writes the pid file of an instance.
     pub fn write(&self, paths: &StatePaths, instance: &str) -> Result<(), FileError> {
+        // These plain fields cannot fail to serialize.
         let text = serde_json::to_vec(self).unwrap_or_default();
         base_fs::write_private(&paths.pid_file(instance), &text)
     }
@@ -55,6 +56,7 @@ impl PidFile {
         Self::read(paths, instance).filter(Self::is_running)
     }
 
+    /// Returns whether the recorded process is alive. A failed lookup counts as not running.
     pub(crate) fn is_running(&self) -> bool {
         self.process.is_alive().unwrap_or(false)
     }

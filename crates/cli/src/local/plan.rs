@@ -81,8 +81,8 @@ pub(crate) fn stop_timeout(stage: ShutdownStage) -> Duration {
     Duration::from_secs(seconds + MARGIN)
 }
 
-/// Returns the `maxShutdownDelay` and `shutdownTimeout` of a component. `None` is the supervisor's
-/// default.
+/// Returns the `maxShutdownDelay` and the `shutdownTimeout` of a component: the user's values, or
+/// else the defaults for one machine. A delay of `None` leaves the choice to the supervisor.
 pub(crate) fn shutdown_timings(config: &Config, component: Component) -> (Option<Duration>, Duration) {
     let given = config.supervision(component);
     let (default_delay, default_timeout) = match component {
@@ -90,9 +90,11 @@ pub(crate) fn shutdown_timings(config: &Config, component: Component) -> (Option
             (Some(Duration::from_secs(ETCD_MAX_SHUTDOWN_DELAY)), Duration::from_secs(ETCD_SHUTDOWN_TIMEOUT))
         }
         Component::KubeApiserver => (None, api_server_shutdown_timeout(config)),
+        // The controllers. Only their leader delays its shutdown.
         _ if component.has_child() => {
             (given.leader_shutdown_delay.map(|it| it.0), Duration::from_secs(CONTROLLER_SHUTDOWN_TIMEOUT))
         }
+        // A service has no child process to wait for.
         _ => (None, Duration::ZERO),
     };
 
@@ -110,7 +112,8 @@ fn api_server_shutdown_timeout(config: &Config) -> Duration {
 }
 
 impl Plan {
-    /// `supervisors` is the directory of the Pilothouse binaries.
+    /// Plans all instances of a manifest. `supervisors` is the directory of the Pilothouse
+    /// binaries.
     pub(crate) fn new(manifest: &Manifest, paths: &StatePaths, supervisors: &Path) -> Self {
         let settings = &manifest.settings;
         let mut instances = Vec::new();
@@ -125,7 +128,8 @@ impl Plan {
         Self { instances, proxy, server: proxy_url(settings) }
     }
 
-    /// Rebuilds the plan of an existing control plane. The programs have no directory.
+    /// Rebuilds the plan of an existing control plane, to inspect or stop it. The manifest does not
+    /// say where the Pilothouse binaries are, so each `program` is only a file name.
     pub fn recorded(manifest: &Manifest, paths: &StatePaths) -> Self {
         Self::new(manifest, paths, Path::new(""))
     }
@@ -168,14 +172,19 @@ pub(crate) fn proxy_url(settings: &Settings) -> String {
     format!("https://{LOOPBACK}:{}", settings.port())
 }
 
-/// How often the instances of `component` are probed. The proxy routes by an API server's result,
-/// unless the only one holds its connections anyway. For other instances, only the display and the
-/// liveness check use the result.
+/// Returns how often the instances of `component` are probed.
+///
+/// API servers are probed often, because the proxy routes by their readiness. For other instances,
+/// only the display and the liveness check use the result.
 fn probe_interval(settings: &Settings, component: Component) -> Duration {
     let config = settings.config();
     let low_power = config.low_power && settings.values.replicas(component) == 1;
+    // The supervisor of a single API server that hibernates holds the connections until it can
+    // serve.
+    let holds_connections = low_power && config.hibernates();
+
     match component {
-        Component::KubeApiserver if !(low_power && config.hibernates()) => Duration::from_millis(500),
+        Component::KubeApiserver if !holds_connections => Duration::from_millis(500),
         _ if low_power => net::health::SLOW_INTERVAL,
         _ => Duration::from_secs(2),
     }

@@ -29,6 +29,7 @@ pub(crate) fn all_free(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
+/// Checks that `address` can be bound. `if_taken` is the remedy if another process has the port.
 fn check(address: SocketAddr, needed_by: &str, if_taken: &'static str) -> Result<()> {
     let Err(source) = TcpListener::bind(address) else { return Ok(()) };
     let remedy = match source.kind() {
@@ -61,7 +62,8 @@ pub(crate) struct Reservation {
 }
 
 impl Reservation {
-    /// Reserves a block. Returns `None` if it is already reserved.
+    /// Reserves a block. Returns `None` if it is already reserved, or if the socket cannot be
+    /// created.
     #[cfg(target_os = "linux")]
     pub(crate) fn take(block: PortBlock) -> Option<Self> {
         use std::os::linux::net::SocketAddrExt as _;
@@ -71,7 +73,7 @@ impl Reservation {
         UnixListener::bind_addr(&address).ok().map(|socket| Self { _socket: socket })
     }
 
-    /// Only Linux has abstract sockets.
+    /// Reserves nothing, because only Linux has abstract sockets.
     #[cfg(not(target_os = "linux"))]
     pub(crate) fn take(_block: PortBlock) -> Option<Self> {
         None

@@ -67,12 +67,13 @@ impl PortBlock {
     }
 
     /// Returns the port on which the supervisor of an API server accepts clients if hibernation is on.
-    /// API servers have no other use for this port and the next.
+    /// It is the slot of [`PortUse::EtcdPeer`], which an API server does not need.
     pub(crate) fn wake_port(self, ordinal: u32) -> u16 {
         self.port(Component::KubeApiserver, ordinal, PortUse::EtcdPeer)
     }
 
     /// Returns the port of the proxy through which components reach the API servers without waking them.
+    /// It is the first API server's slot of [`PortUse::EtcdHttp`], which is also unused.
     pub(crate) fn internal_proxy_port(self) -> u16 {
         self.port(Component::KubeApiserver, 0, PortUse::EtcdHttp)
     }

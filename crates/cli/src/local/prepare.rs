@@ -56,6 +56,8 @@ pub(crate) struct Prepared {
     /// The manifest from before this start.
     pub(crate) previous: Option<Manifest>,
     pub(crate) plan: Plan,
+    /// Keeps concurrent starts from choosing the same ports. `None` if the block of an existing
+    /// control plane could not be reserved.
     pub(crate) ports: Option<Reservation>,
 }
 
@@ -78,6 +80,7 @@ pub(crate) async fn validate_and_download(request: &UpRequest) -> Result<()> {
     print_notices(request, &settings.values, recorded.is_some())?;
     Box::pin(warn_if_untested(&settings)).await;
     if recorded.is_none() {
+        // Only the errors and warnings matter here. `prepare` reads the keys again.
         seed::import_keys(&settings)?;
     }
     Ok(())
@@ -95,10 +98,9 @@ fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(
         ));
     }
 
-    if exists
-        && seed::is_requested(config)
-        && ["restore", "import"].iter().any(|key| request.values.get(key).is_some())
-    {
+    // The saved values keep these sections after the first start, so only the given values count.
+    let mentions_seed = ["restore", "import"].iter().any(|key| request.values.get(key).is_some());
+    if exists && mentions_seed && seed::is_requested(config) {
         print_stderr(
             "Note: the control plane already exists and keeps its data. Nothing is restored or imported.",
         );
@@ -113,8 +115,9 @@ fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(
     Ok(())
 }
 
+/// Prints a warning if `allowUntestedKubernetes` lets an untested version run.
 async fn warn_if_untested(settings: &Settings) {
-    // `checked_settings` reports unusable binaries.
+    // An error is ignored here, because `checked_settings` reports unusable binaries.
     if settings.config().allow_untested_kubernetes
         && let Ok(version) = check_components(settings).await
         && !version.is_tested()
@@ -145,14 +148,14 @@ pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result
     write_own_pid_file(&paths, false);
     leftovers::stop(&leftovers::find(&paths), &paths, |line| display.message(line)).await;
 
-    let (mut manifest, ports) = manifest(&directory, request.name, settings)?;
+    let (mut manifest, ports) = manifest_with_ports(&directory, request.name, settings)?;
     let plan = Plan::new(&manifest, &paths, &absolute(request.supervisors));
     check_supervisors(&plan)?;
     port_check::all_free(&plan)?;
 
     log_to_state_directory(&manifest.settings.config().logging, &paths)?;
     let is_seeded = previous.is_none() && seed::is_requested(manifest.settings.config());
-    let in_use = if is_seeded {
+    let recorded_settings = if is_seeded {
         let version = check_components(&manifest.settings).await?;
         Box::pin(seed::write(&paths, &mut manifest, version, display)).await?
     } else {
@@ -161,7 +164,7 @@ pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result
 
     instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, &paths)?;
     directory.record(manifest.clone())?;
-    settings_record::store(&paths, in_use).await?;
+    settings_record::store(&paths, recorded_settings).await?;
     // The manifest is recorded, so the purge marker that `seed::write` has set is no longer needed.
     if is_seeded {
         base_fs::remove_file(&paths.purged())?;
@@ -181,8 +184,8 @@ async fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Resu
         check_change(&values, earlier, &request.paths)?;
     }
 
-    let in_use = settings_record::read(&request.paths, recorded).await?;
-    settings_record::check(&in_use, &values, request.name.as_str())?;
+    let recorded_settings = settings_record::read(&request.paths, recorded).await?;
+    settings_record::check(&recorded_settings, &values, request.name.as_str())?;
     Ok(values)
 }
 
@@ -220,6 +223,8 @@ fn check_etcd_environment(values: &Values) -> Result<(), ConfigError> {
     let variables: Vec<_> = base_process::environment_variables().chain(extra).collect();
 
     values.config.validate_etcd_environment(variables.clone())?;
+    // The command is discarded. Building it finds variables that clash with reserved or extra
+    // flags.
     supervisor_flags::with_etcd_environment(Vec::new(), &values.config.etcd.extra_args, variables)
         .map_err(|error| ConfigError::new("etcd.extraEnv or the environment", error))?;
     Ok(())
@@ -272,7 +277,8 @@ async fn resolve_settings(request: &UpRequest, recorded: Option<&Manifest>) -> R
 
     let mut release = requested.unwrap_or_default();
     if let Some(emulated) = values.config.emulated_version() {
-        // A rollback selects that release, whose etcd could not start after a newer one.
+        // Run the etcd of the emulated release. A rollback returns to that release, and its etcd
+        // could not start on the data of a newer one.
         release = release.with_etcd_of(parse(EMULATED, &emulated.to_string())?);
     }
 
@@ -286,8 +292,8 @@ async fn resolve_settings(request: &UpRequest, recorded: Option<&Manifest>) -> R
     Ok(Settings { values, components: download.directory() })
 }
 
-/// An existing control plane changes its binaries only on request. A request for the saved release
-/// downloads it again only if its directory is gone.
+/// Returns whether an existing control plane keeps its binaries. It does unless the user requests
+/// another release, or requests the saved release after its directory has disappeared.
 fn keeps_binaries(known: &Settings, requested: Option<Release>) -> bool {
     requested.is_none() || (release(&known.values.saved) == Ok(requested) && known.components.is_dir())
 }
@@ -309,17 +315,21 @@ async fn checked_settings(request: &UpRequest, recorded: Option<&Manifest>) -> R
         ensure(requested.kubernetes() == version.to_string(), VERSION, problem)?;
     }
 
-    // A known store is not checked, because the control plane must start while the store is away.
-    if recorded.is_none_or(|known| known.settings.config().backup.url != settings.config().backup.url) {
+    // Only a new backup store is checked. A control plane must start while its store is
+    // unreachable.
+    let is_new_store =
+        recorded.is_none_or(|known| known.settings.config().backup.url != settings.config().backup.url);
+    if is_new_store {
         Box::pin(stores::check_backup(settings.config(), request.paths.root())).await?;
     }
 
-    let previous = match recorded {
+    let last_version = match recorded {
         Some(_) => VersionRecord::file(request.paths.version_record()).read().await?,
         // A record without a manifest is left over from an interrupted purge.
         None => None,
     };
-    match supervisor_flags::skew::api_server(version, previous, &[]) {
+    // No API server runs yet, so there are no peers to compare with.
+    match supervisor_flags::skew::api_server(version, last_version, &[]) {
         SkewCheck::Allowed => Ok(settings),
         SkewCheck::Wait(reason) | SkewCheck::Rejected(reason) => {
             bail!("cannot use the binaries in {}: {reason}", settings.components.display())
@@ -329,14 +339,15 @@ async fn checked_settings(request: &UpRequest, recorded: Option<&Manifest>) -> R
 
 /// Records that this process runs the control plane, and whether all instances have been ready.
 pub(crate) fn write_own_pid_file(paths: &StatePaths, ready: bool) {
-    if let Err(error) = PidFile::record(ProcessIdentity::own(), 0, ready, paths, SELF) {
+    let restarts = 0;
+    if let Err(error) = PidFile::record(ProcessIdentity::own(), restarts, ready, paths, SELF) {
         let error = base_telemetry::error_chain(&*error);
         tracing::warn!(error, "cannot write the pid file; `pilothouse status` will not find this process");
     }
 }
 
 /// Builds the manifest of this start, and reserves its ports. An existing control plane keeps its block.
-fn manifest(
+fn manifest_with_ports(
     directory: &StateDirectory,
     name: ClusterName,
     settings: Settings,

@@ -27,10 +27,14 @@ impl Default for RestartPolicy {
 
 impl RestartPolicy {
     /// Returns the delay before the next start, given the length and outcome of the last run.
+    /// `from_outside` means that an operator or the OOM killer, for example, has ended it.
     pub(crate) fn delay_after(&mut self, uptime: Duration, was_ready: bool, from_outside: bool) -> Duration {
-        if was_ready || uptime >= STABLE_RUN || (from_outside && uptime >= MIN_RUN) {
+        let was_healthy = was_ready || uptime >= STABLE_RUN;
+        let was_interrupted = from_outside && uptime >= MIN_RUN;
+        if was_healthy || was_interrupted {
             self.next = INITIAL_DELAY;
         }
+
         let delay = self.next;
         self.next = (delay * 2).min(MAX_DELAY);
         delay
@@ -44,7 +48,8 @@ pub(crate) struct LivenessPolicy {
     failing_since: Option<Duration>,
 }
 
-/// The minimum number of consecutive failures.
+/// The minimum number of consecutive failures. Without it, a suspended machine could look like a
+/// hang.
 const FAILURES: u32 = 3;
 /// The minimum duration of the failures: three of the kubelet's default probe periods.
 pub(crate) const FAILING_FOR: Duration = Duration::from_secs(30);

@@ -22,20 +22,25 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Largest file of published generations. A real file has about 1 KiB.
 const MAX_BYTES: u64 = 256 * 1024;
+/// The number of the admin kubeconfigs before the first revocation.
+const FIRST_NUMBER: u64 = 1;
 
 /// Raises the admin kubeconfig number, and returns it once only the new kubeconfig is authorized
 /// and the backup, if there is one, has the number.
 pub(crate) async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterName) -> Result<u64> {
     let plan = Plan::load(paths, name)?;
     let published = read_limited(&paths.trust().join(files::GENERATIONS), MAX_BYTES)?;
-    let number = next_number(PublishedGenerations::parse(&published).admin_kubeconfig.unwrap_or(1))?;
+    let current = PublishedGenerations::parse(&published).admin_kubeconfig.unwrap_or(FIRST_NUMBER);
+    let number = next_number(current)?;
+
+    // `or` keeps the higher number of each key, so no other request is undone.
     let requested = DesiredKeys { admin_kubeconfig: number, ..DesiredKeys::default() };
     update_desired_keys(&paths.desired_keys(), |desired| desired.or(requested)).await?;
 
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let statuses = collect_status(&plan, paths).await?;
-        let Err(error) = check(&statuses, paths, number) else { return Ok(number) };
+        let Err(error) = check_complete(&statuses, paths, number) else { return Ok(number) };
         if Instant::now() >= deadline {
             return Err(error);
         }
@@ -44,8 +49,8 @@ pub(crate) async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterN
 }
 
 /// Checks that the revocation is complete. The error says what it is still waiting for.
-fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result<()> {
-    if let Some((name, reason)) = behind(statuses, Component::ClusterBootstrap, number) {
+fn check_complete(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result<()> {
+    if let Some((name, reason)) = lagging_instance(statuses, Component::ClusterBootstrap, number) {
         return Err(incomplete(&format!(
             "the old kubeconfigs still work, because {name} has not updated the ClusterRoleBinding \
              ({reason}). If a webhook or policy rejects the update, remove it. If you are locked out, \
@@ -58,7 +63,7 @@ fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result
         return Err(incomplete(&format!("{} has not been renewed", paths.kubeconfig().display())));
     }
 
-    if let Some((name, reason)) = behind(statuses, Component::EtcdBackup, number) {
+    if let Some((name, reason)) = lagging_instance(statuses, Component::EtcdBackup, number) {
         bail!(
             "the earlier admin kubeconfigs are revoked, but restoring the backup would make them \
              valid again; repair the backup, and wait until `{}` shows \"admin \
@@ -70,7 +75,7 @@ fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result
 }
 
 /// Finds an instance of `component` that has not applied `number` yet. Returns its name and the reason.
-fn behind(statuses: &[InstanceStatus], component: Component, number: u64) -> Option<(&str, &str)> {
+fn lagging_instance(statuses: &[InstanceStatus], component: Component, number: u64) -> Option<(&str, &str)> {
     let late = statuses.iter().find(|status| {
         let applied = status.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG);
         status.component == component && applied.is_none_or(|applied| *applied < number)

@@ -69,6 +69,7 @@ async fn reported_rotations(plan: &Plan, paths: &StatePaths) -> Result<Vec<Rotat
     let health = HealthClient::new(RESPONSE_TIMEOUT).context(unresponsive)?;
 
     let mut rotations = Vec::new();
+    // A local control plane has exactly one certificate authority.
     for instance in plan.select(Component::CertificateAuthority.name()) {
         let document = health.status(&instance.health_url()).await.context(unresponsive)?;
         let pid_file = PidFile::read(paths, &instance.name);
@@ -88,8 +89,8 @@ async fn request_key(path: &Path, target: RotationTarget, number: u64) -> Result
     update_desired_keys(path, |desired| desired.with(target, number)).await
 }
 
-/// Reads the file of desired keys. An invalid file requests nothing: the certificate authority reports
-/// it and keeps the current keys.
+/// Reads the file of desired keys. A missing or invalid file requests nothing. The certificate
+/// authority reports an invalid file, and keeps the current keys.
 pub(crate) fn desired_keys(path: &Path) -> Result<DesiredKeys, FileError> {
     match read_limited(path, MAX_BYTES) {
         Err(error) if error.is_not_found() => Ok(DesiredKeys::default()),

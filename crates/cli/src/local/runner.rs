@@ -65,7 +65,10 @@ pub(crate) async fn run(instance: Rc<Instance>, context: RunnerContext, stop: St
 
         let delay = policy.delay_after(started.elapsed(), was_ready, from_outside);
         let pause = base_telemetry::seconds(delay);
-        if from_outside && fence_file(&context.paths.version_record()).exists() {
+        // `pilothouse restore` writes the fence file, and then kills the API servers and the
+        // controllers.
+        let stopped_by_restore = from_outside && fence_file(&context.paths.version_record()).exists();
+        if stopped_by_restore {
             tracing::info!(instance = name, "a restore has stopped the supervisor; restarting it in {pause}");
         } else {
             tracing::warn!(
@@ -119,6 +122,7 @@ async fn run_once(instance: &Instance, context: &RunnerContext, stop: &Stop, res
     monitor(&mut child, instance, context, stop).await
 }
 
+/// Spawns the supervisor with the instance's name as its hostname, or without it if that fails.
 fn start(instance: &Instance, paths: &StatePaths) -> Result<Child, SpawnError> {
     let mut spawn = Spawn::new(&instance.program)
         .arguments(&instance.arguments)
@@ -144,7 +148,9 @@ fn start(instance: &Instance, paths: &StatePaths) -> Result<Child, SpawnError> {
 }
 
 fn write_pid_file(child: &Child, restarts: u32, paths: &StatePaths, name: &str) {
-    if let Err(error) = PidFile::record(child.identity(), restarts, false, paths, name) {
+    // Only the pid file of `pilothouse` itself records readiness.
+    let ready = false;
+    if let Err(error) = PidFile::record(child.identity(), restarts, ready, paths, name) {
         let error = error_chain(&*error);
         tracing::warn!(
             instance = name,
@@ -171,13 +177,13 @@ async fn monitor(child: &mut Child, instance: &Instance, context: &RunnerContext
     let has_responded = || context.views.view(&instance.name).is_some_and(|view| view.document.is_some());
 
     let mut probing = std::pin::pin!(probe_until_hung(instance, &context.client, &context.views));
-    let hung = tokio::select! {
+    let hang_reason = tokio::select! {
         exit = child.wait() => return classify_exit(exit, None, has_responded()),
         why = &mut probing => Some(why),
         () = stop.requested.cancelled() => None,
     };
 
-    let timeout = match &hung {
+    let timeout = match &hang_reason {
         Some(why) => {
             tracing::error!(instance = instance.name, reason = why, "supervisor is hung; terminating it");
             HUNG_GRACE_PERIOD
@@ -186,8 +192,9 @@ async fn monitor(child: &mut Child, instance: &Instance, context: &RunnerContext
     };
     context.views.change(&instance.name, |view| view.process = Process::Stopping { pid });
 
-    // Keep probing to show the shutdown's progress. The probe of a hung process has finished.
-    let was_hung = hung.is_some();
+    // Keep probing to show the shutdown's progress. For a hung process, `probing` has already
+    // completed and must not be polled again.
+    let was_hung = hang_reason.is_some();
     let keep_probing = async {
         if !was_hung {
             (&mut probing).await;
@@ -198,9 +205,10 @@ async fn monitor(child: &mut Child, instance: &Instance, context: &RunnerContext
         exit = terminate(child, &instance.name, timeout) => exit,
         never = keep_probing => match never {},
     };
-    classify_exit(exit, hung, has_responded())
+    classify_exit(exit, hang_reason, has_responded())
 }
 
+/// Sends SIGTERM, and SIGKILL after `timeout`. Returns when the process has exited.
 async fn terminate(
     child: &mut Child,
     name: &str,
@@ -222,13 +230,16 @@ fn signal(child: &Child, name: &str, signal: Signal) {
     }
 }
 
+/// Describes an exit. `hang_reason` is set if the runner has terminated the supervisor because it
+/// hung. `has_responded` tells a usage error from a later panic, which has the same exit code.
 fn classify_exit(
     exit: Result<ChildExit, base_process::WaitError>,
-    hung: Option<String>,
+    hang_reason: Option<String>,
     has_responded: bool,
 ) -> Outcome {
-    // A supervisor exits with 0 only after a stop request.
-    let from_outside = hung.is_none() && matches!(exit, Ok(ChildExit::Signaled(_) | ChildExit::Exited(0)));
+    // A supervisor exits with 0 only when it is asked to stop, so that counts like a signal.
+    let from_outside =
+        hang_reason.is_none() && matches!(exit, Ok(ChildExit::Signaled(_) | ChildExit::Exited(0)));
 
     let (text, config_rejected) = match exit {
         Ok(ChildExit::Exited(code)) => {
@@ -239,7 +250,7 @@ fn classify_exit(
         Err(error) => (error.to_string(), false),
     };
 
-    let reason = match hung {
+    let reason = match hang_reason {
         Some(why) => format!("{text} after it hung ({why})"),
         None => text,
     };

@@ -82,6 +82,7 @@ async fn restore_backup(
     let config = manifest.settings.config();
     let source = Source::read(config)?;
     let mut backup = StoreConfig::for_backup(config)?;
+    // Without `restore.url` there is nothing to restore. `is_requested` rules that out.
     let Some(mut source) = source else { return Ok(RecordedSettings::default()) };
 
     // The CA bundles are temporary files, which must exist for as long as the stores are used.
@@ -123,6 +124,7 @@ async fn restore_backup(
     Ok(settings)
 }
 
+/// Like [`stores::trust`], but its error does not count as an invalid value.
 fn trust(store: &mut StoreConfig, bundle: Option<&str>) -> Result<Option<TempDir>> {
     // A `ConfigError` would exit with the code for invalid values, but only a temporary file can
     // fail here.
@@ -135,11 +137,14 @@ fn print_warnings(keys: &ImportedKeys) {
     }
 }
 
-/// Reads and checks the keys in `import.directory`, and prints their warnings. A restore has its own keys.
+/// Reads and checks the keys in `import.directory`, and prints their warnings.
+///
+/// Returns `None` without that value, and also with `restore.url`, because the backup has the keys.
 pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>> {
     let Config { import, restore, network, accepted_changes, .. } = settings.config();
     let (Some(pki), None) = (&import.directory, &restore.url) else { return Ok(None) };
 
+    // Collect the names for which the imported CAs will have to issue certificates.
     let naming = NamingSettings {
         service_subnets: network.service_subnets.clone(),
         cluster_domain: network.dns_domain.clone(),
@@ -154,12 +159,13 @@ pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>> {
     }
 
     let with_snapshot = import.snapshot_file.is_some();
+    let token_algorithm = None;
     let keys = ImportedKeys::from_files(
         &read_pki(pki)?,
         with_snapshot,
         &names,
         &accepted_changes.0,
-        None,
+        token_algorithm,
         OffsetDateTime::now_utc(),
     )?;
 
@@ -167,6 +173,7 @@ pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>> {
     Ok(Some(keys))
 }
 
+/// Reads those of the [`PROVIDED_FILES`] that exist, by name. A missing directory is an error.
 fn read_pki(directory: &Path) -> Result<BTreeMap<String, String>, FileError> {
     let mut files = BTreeMap::new();
     for name in PROVIDED_FILES {

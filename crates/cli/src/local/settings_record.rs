@@ -1,5 +1,6 @@
-//! Creates the settings record on one machine, and checks new values against it before anything starts.
-//! The processes repeat the check.
+//! Creates the settings record on one machine, and checks new values against it before anything
+//! starts. The record holds the settings that the existing cluster depends on. The supervisors
+//! repeat the check.
 
 use base_names::Component;
 use pki_authority::{BundledSettings, ImportError};
@@ -17,7 +18,8 @@ pub(crate) async fn read(
     paths: &StatePaths,
     previous: Option<&Manifest>,
 ) -> Result<RecordedSettings, StoreError> {
-    // A record without a manifest is left over from an interrupted purge.
+    // A new control plane starts with an empty record. A file would be left from an interrupted
+    // purge.
     let Some(previous) = previous else { return Ok(RecordedSettings::default()) };
     if let Some(recorded) = SettingsRecord::file(paths.settings_record()).read().await? {
         return Ok(recorded);
@@ -47,6 +49,9 @@ pub(crate) fn check(recorded: &RecordedSettings, values: &Values, name: &str) ->
     if let Some(rejection) = removed.into_values().next() {
         return Err(rejection);
     }
+
+    // Only the flags are checked here. The API server's supervisor also reads
+    // `--authorization-config`.
     check_authorizers(&config.api_server.extra_args, None)?;
 
     for component in Component::ALL {
@@ -79,7 +84,7 @@ pub(crate) fn check_restore(
         .map_err(|RejectedChange { message, remedy }| ImportError::Values { message, remedy })
 }
 
-/// Replaces the record. No instance may be running.
+/// Replaces the record, unless it is unchanged. No instance may be running.
 pub(crate) async fn store(paths: &StatePaths, recorded: RecordedSettings) -> Result<(), StoreError> {
     let record = SettingsRecord::file(paths.settings_record());
     record

@@ -46,7 +46,8 @@ pub(crate) fn ready_message(manifest: &Manifest, paths: &StatePaths) -> String {
     )
 }
 
-/// kubectl is optional in a directory given with `--components`, so the `PATH` is searched too.
+/// Returns whether kubectl is in `components` or on the `PATH`. A directory given with
+/// `--components` does not have to contain it.
 fn has_kubectl(components: &Path) -> bool {
     let mut search_path: Vec<PathBuf> = vec![components.to_owned()];
     search_path.extend(std::env::var_os("PATH").iter().flat_map(std::env::split_paths));

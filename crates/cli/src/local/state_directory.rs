@@ -32,7 +32,8 @@ impl StateDirectory {
         let lock = lock(&paths)?;
         let manifest = find_manifest(&paths, name)?;
 
-        // A manifest next to a purge marker was restored from a backup, so the data stays.
+        // A purge marker without a manifest means that a purge, a restore or an import was
+        // interrupted. With a manifest, the restore or import has finished, so the data stays.
         if manifest.is_none() && paths.purged().exists() {
             clear(&paths)?;
         }
@@ -76,7 +77,7 @@ impl StateDirectory {
         Ok(())
     }
 
-    /// Renames the manifest. This one atomic step deletes the control plane.
+    /// Renames the manifest to the purge marker. This one atomic step deletes the control plane.
     fn begin_removal(&self) -> Result<()> {
         let manifest = self.paths.manifest();
         let renamed = fs::rename(&manifest, self.paths.purged())
@@ -172,7 +173,7 @@ fn rejected_values(manifest: &[u8]) -> Option<ConfigError> {
 }
 
 /// Reads the manifests of the other control planes in the same parent directory, to avoid their
-/// ports.
+/// ports. Skips whatever is unreadable, because the parent can hold anything.
 pub(crate) fn sibling_manifests(paths: &StatePaths) -> Vec<Manifest> {
     let Some(parent) = paths.root().parent() else { return Vec::new() };
     let Ok(entries) = fs::read_dir(parent) else { return Vec::new() };
@@ -215,6 +216,7 @@ fn reject_foreign(paths: &StatePaths) -> Result<()> {
         return Ok(());
     }
 
+    // The directory is usually missing. If it is unusable, a later step reports that.
     let Ok(entries) = fs::read_dir(paths.root()) else { return Ok(()) };
     let mut expected: Vec<PathBuf> = paths.initial_directories().to_vec();
     expected.push(paths.lock());

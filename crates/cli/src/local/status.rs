@@ -29,7 +29,7 @@ pub(crate) async fn collect_status(
         let pid_file = PidFile::read(paths, &instance.name);
         let response = documents.remove(&index);
         let document = response.filter(|it| is_from(instance, it, pid_file.as_ref(), up_is_running));
-        statuses.push(status(instance, document, pid_file.as_ref(), up_is_running, paths));
+        statuses.push(instance_status(instance, document, pid_file.as_ref(), up_is_running, paths));
     }
     Ok(statuses)
 }
@@ -63,11 +63,13 @@ pub(crate) fn is_from(
     pid_file: Option<&PidFile>,
     up_is_running: bool,
 ) -> bool {
-    let was_started = pid_file.is_some_and(|file| file.process.pid == document.supervisor_pid);
-    document.name == instance.name && (up_is_running || was_started)
+    let has_recorded_pid = pid_file.is_some_and(|file| file.process.pid == document.supervisor_pid);
+    document.name == instance.name && (up_is_running || has_recorded_pid)
 }
 
-fn status(
+/// Builds the row of an instance from its status document, or from its pid file if it has not
+/// responded.
+fn instance_status(
     instance: &Instance,
     document: Option<StatusDocument>,
     pid_file: Option<&PidFile>,
@@ -75,6 +77,7 @@ fn status(
     paths: &StatePaths,
 ) -> InstanceStatus {
     let running = pid_file.filter(|file| file.is_running());
+    // A document replaces this state and reason.
     let (state, reason) = match (running, up_is_running) {
         (Some(_), _) => (RowState::Unresponsive, "its health endpoints do not respond".to_owned()),
         (None, true) => (RowState::Absent, restarting_reason(&instance.name, paths)),
@@ -84,7 +87,7 @@ fn status(
         ),
     };
 
-    let known = InstanceStatus {
+    let from_pid_file = InstanceStatus {
         supervisor_pid: running.map(|file| file.process.pid),
         supervisor_restarts: pid_file.map_or(0, |file| file.restarts),
         endpoint: Some(instance.health_url()),
@@ -92,18 +95,20 @@ fn status(
         ..InstanceStatus::new(&instance.name, instance.component, state, reason)
     };
     match document {
-        Some(document) => known.reported_by(document, OffsetDateTime::now_utc()),
-        None => known,
+        Some(document) => from_pid_file.reported_by(document, OffsetDateTime::now_utc()),
+        None => from_pid_file,
     }
 }
 
+/// Explains the absence of a supervisor that `up` will restart, with the last line of its
+/// termination message if it left one.
 fn restarting_reason(instance: &str, paths: &StatePaths) -> String {
     let message = log_files::tail(&paths.termination_message(instance), 0, 1);
     if message.is_empty() {
         return "the supervisor is not running and will be restarted".to_owned();
     }
 
-    // The cause comes first, because the first line of the status is cut.
+    // The cause comes first, because `pilothouse status` truncates a long first line.
     format!("{message}; the supervisor will be restarted")
 }
 

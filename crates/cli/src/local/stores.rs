@@ -7,7 +7,8 @@ use base_telemetry::error_chain;
 use supervisor_runtime::config::{Config, ConfigError, ensure};
 use tempfile::TempDir;
 
-/// Makes `store` trust an inline CA bundle for as long as the result lives.
+/// Makes `store` trust an inline CA bundle for as long as the result lives. The result is the
+/// temporary directory with the bundle's file, or `None` without a bundle.
 pub(crate) fn trust(store: &mut StoreConfig, bundle: Option<&str>) -> Result<Option<TempDir>, ConfigError> {
     let Some(bundle) = bundle else { return Ok(None) };
     let failed = |error: &dyn std::error::Error| {
@@ -21,7 +22,7 @@ pub(crate) fn trust(store: &mut StoreConfig, bundle: Option<&str>) -> Result<Opt
 }
 
 /// Creates the directory or lists the bucket of `backup.url`, to report a mistake at once.
-pub(crate) async fn check_backup(config: &Config, state: &Path) -> Result<(), ConfigError> {
+pub(crate) async fn check_backup(config: &Config, state_directory: &Path) -> Result<(), ConfigError> {
     let Some(mut store) = StoreConfig::for_backup(config)? else { return Ok(()) };
     let _bundle = trust(&mut store, config.backup.ca_bundle.as_deref())?;
     let failed = |error: &dyn std::error::Error| ConfigError::new("backup.url", error_chain(error));
@@ -29,13 +30,14 @@ pub(crate) async fn check_backup(config: &Config, state: &Path) -> Result<(), Co
     if let Some(directory) = store.url.directory() {
         let problem =
             "this is inside the state directory, which `down --purge` deletes; choose another place";
-        ensure(!directory.starts_with(state), "backup.url", problem)?;
+        ensure(!directory.starts_with(state_directory), "backup.url", problem)?;
         if !directory.exists() {
             base_fs::create_private_directory(directory).map_err(|error| failed(&error))?;
         }
     }
 
     let opened = Store::open(&store).map_err(|error| failed(&error))?;
+    // The listing shows that the store is reachable and accepts the credentials.
     opened.timelines().await.map_err(|error| failed(&error))?;
     Ok(())
 }

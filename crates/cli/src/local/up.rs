@@ -32,7 +32,17 @@ pub(crate) struct Running {
     pub(crate) runner: JoinHandle<()>,
 }
 
+/// An instance that has rejected its configuration during the start.
+struct Rejected {
+    instance: String,
+    /// The supervisor's explanation.
+    message: String,
+}
+
 /// Runs the control plane until a stop is requested and all processes have exited.
+///
+/// If an instance rejects its configuration before all have been ready, the control plane stops,
+/// and the previous values are saved again. Later, such an instance is restarted like any other.
 ///
 /// Must run in a `LocalSet` on the main thread.
 pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Display) -> Result<()> {
@@ -52,22 +62,23 @@ pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Disp
     start_tasks(&plan, &paths, &manifest.name, written, &mut tasks);
 
     let mut changes = views.changes();
-    let mut announced = false;
+    let mut announced_ready = false;
     let rejected = loop {
         display.show(rows(&plan, &views));
-        if !announced && views.all_ready() && *kubeconfig_written.borrow_and_update() {
-            announced = true;
+        if !announced_ready && views.all_ready() && *kubeconfig_written.borrow_and_update() {
+            announced_ready = true;
             write_own_pid_file(&paths, true);
             display.message(&shell::ready_message(&manifest, &paths));
         }
-        if !announced && let Some(instance) = views.config_rejected() {
+        if !announced_ready && let Some(instance) = views.config_rejected() {
             // Read the message now. A restart during the shutdown would remove it.
-            break Some((error_message(&paths, &views, &instance), instance));
+            let message = error_message(&paths, &views, &instance);
+            break Some(Rejected { instance, message });
         }
 
         tokio::select! {
             _ = changes.changed() => {}
-            () = next_change(&mut kubeconfig_written), if !announced => {}
+            () = next_change(&mut kubeconfig_written), if !announced_ready => {}
             signal = signals.stop_requested() => {
                 display.message(&format!("Received {signal}; stopping the control plane."));
                 break None;
@@ -80,21 +91,25 @@ pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Disp
     tasks.shutdown().await;
     PidFile::remove(&paths, SELF);
 
-    let Some((message, instance)) = rejected else { return Ok(()) };
-    let values = match previous {
+    let Some(Rejected { instance, message }) = rejected else { return Ok(()) };
+    let saved_values_note = match previous {
         Some(previous) => {
             directory.record(previous)?;
             "The saved values are unchanged."
         }
-        // etcd may already have data that depends on them.
+        // The values of a first start stay, because etcd may already have data that depends on
+        // them.
         None => "The values of this first start are saved. Correct a key with --set, or set it to null.",
     };
-    bail!("{instance} rejected its configuration, so the control plane was stopped:\n{message}\n{values}")
+    bail!(
+        "{instance} rejected its configuration, so the control plane was stopped:\n{message}\n\
+         {saved_values_note}"
+    )
 }
 
 /// Waits for the next change. Unlike `changed`, it never completes after the sender is dropped.
-async fn next_change<T>(of: &mut watch::Receiver<T>) {
-    if of.changed().await.is_err() {
+async fn next_change<T>(receiver: &mut watch::Receiver<T>) {
+    if receiver.changed().await.is_err() {
         std::future::pending::<()>().await;
     }
 }
@@ -172,6 +187,7 @@ async fn route_to_ready_servers(
     }
 }
 
+/// Spawns the runner of an instance.
 pub(crate) fn start(instance: &Instance, context: &RunnerContext) -> Running {
     let instance = Rc::new(instance.clone());
     let stop = CancellationToken::new();
@@ -185,12 +201,12 @@ pub(crate) fn start(instance: &Instance, context: &RunnerContext) -> Running {
 }
 
 /// Starts the tasks that rotate tokens and logs and renew the kubeconfig until the last instance
-/// stops.
+/// stops. `kubeconfig_written` becomes true once the admin kubeconfig exists.
 fn start_tasks(
     plan: &Rc<Plan>,
     paths: &StatePaths,
     name: &ClusterName,
-    written: watch::Sender<bool>,
+    kubeconfig_written: watch::Sender<bool>,
     tasks: &mut JoinSet<()>,
 ) {
     tasks.spawn_local({
@@ -209,7 +225,7 @@ fn start_tasks(
         let plan = Rc::clone(plan);
         let paths = paths.clone();
         let name = name.clone();
-        async move { admin_kubeconfig::maintain(&plan, &paths, &name, written).await }
+        async move { admin_kubeconfig::maintain(&plan, &paths, &name, kubeconfig_written).await }
     });
 }
 
@@ -223,19 +239,19 @@ async fn stop_in_order(running: Vec<Running>, plan: &Plan, views: &Views, displa
             .partition(|running| running.instance.component.descriptor().shutdown_stage == stage);
         remaining = later;
 
-        let mut exit = JoinSet::new();
+        let mut stopping = JoinSet::new();
         for running in in_stage {
             running.stop.cancel();
-            exit.spawn_local(async move {
+            stopping.spawn_local(async move {
                 // A runner that panicked has dropped its `Child`, which killed the process.
                 let _ended = running.runner.await;
             });
         }
 
-        while !exit.is_empty() {
+        while !stopping.is_empty() {
             display.show(rows(plan, views));
             tokio::select! {
-                _ = exit.join_next() => {}
+                _ = stopping.join_next() => {}
                 _ = changes.changed() => {}
             }
         }

@@ -34,9 +34,13 @@ const SECTIONS: [(Component, &str); 7] = [
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(try_from = "Document", into = "Document")]
 pub(crate) struct Values {
+    /// Only what the user has set. This is the only field that is serialized.
     pub(crate) saved: Document,
+    /// `saved` with all defaults.
     pub(crate) config: Arc<Config>,
+    /// `apiServer.externalAddresses`, each with a port.
     pub(crate) external_addresses: Vec<HostPort>,
+    /// The names and values in each component's `extraEnv`.
     pub(crate) environment: BTreeMap<Component, Vec<(String, String)>>,
 }
 
@@ -70,7 +74,8 @@ impl PartialEq for Values {
 impl Values {
     /// Validates the values of a start.
     pub(crate) fn checked(saved: Document) -> Result<Self, ConfigError> {
-        // A local default would replace a section of the wrong type.
+        // Parse the values without the local defaults first. Setting a default would overwrite a
+        // section of the wrong type, and hide that mistake.
         Config::new(&saved)?;
         let values = Self::try_from(saved)?;
 
@@ -102,7 +107,9 @@ impl Values {
             ensure(is_kept, key, problem)
         };
 
-        // The API servers check the prefix, which may be corrected until they have used it.
+        // The endpoints of an external etcd may change, but not whether etcd is external. Its key
+        // prefix is left to the API servers' check, because it may be corrected until they have
+        // used it.
         let keeps_kind = new.etcd.external.is_enabled() == old.etcd.external.is_enabled();
         immutable(keeps_kind, "etcd.external.endpoints", json!(old.etcd.external.endpoints))?;
         immutable(new.etcd.replicas == old.etcd.replicas, "etcd.replicas", json!(old.etcd.replicas))
@@ -130,7 +137,7 @@ impl Values {
     /// Returns the values for the supervisors, without the keys that they would reject.
     pub(crate) fn for_supervisors(&self) -> Result<Document, ConfigError> {
         let mut values = with_local_defaults(&self.saved);
-        for key in self.unused().map(str::to_owned).chain(self.saved.pod_only_keys()?) {
+        for key in self.unused_keys().map(str::to_owned).chain(self.saved.pod_only_keys()?) {
             values.remove(&key);
         }
         Ok(values)
@@ -141,7 +148,7 @@ impl Values {
         let defaults = Document::defaults()?;
         let mut rest = given.clone();
         let mut keys = Vec::new();
-        for key in self.unused() {
+        for key in self.unused_keys() {
             if is_set(&rest, &defaults, key) {
                 keys.push(key.to_owned());
             }
@@ -159,17 +166,18 @@ impl Values {
     }
 
     /// Returns the keys of the features that are off, and those that need a management cluster.
-    fn unused(&self) -> impl Iterator<Item = &'static str> {
+    fn unused_keys(&self) -> impl Iterator<Item = &'static str> {
         let config = &self.config;
-        let features = [
+        let is_unused_by_key = [
             ("cloudControllerManager", !config.cloud_controller_manager.enabled),
             ("apiServer.encryption.kms", config.api_server.encryption.plugin().is_none()),
             ("etcd.extraEnv", config.etcd.external.is_enabled()),
             ("hibernation.freezeFor", config.hibernation.after.is_none()),
-            // The backup has the imported keys and data.
+            // A restore takes precedence over an import, because the backup has the keys and the
+            // data.
             ("import", config.restore.url.is_some()),
         ];
-        let off = features.into_iter().filter(|(_, is_unused)| *is_unused).map(|(key, _)| key);
+        let off = is_unused_by_key.into_iter().filter(|(_, is_unused)| *is_unused).map(|(key, _)| key);
 
         let hosted =
             key_scopes().filter(|(_, scope)| matches!(scope, Scope::Hosted | Scope::HostedOr { .. }));
@@ -301,12 +309,13 @@ fn check_keys(mut values: Document) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Rejects an advertised address that other machines cannot reach, or that lies in a Service range.
 fn check_advertised(config: &Config) -> Result<(), ConfigError> {
     for address in &config.advertise.endpoints.addresses {
         let flag = format!("--advertise-address {address}");
-        let is_local = address.is_loopback() || address.is_unspecified() || address.is_multicast();
+        let is_unreachable = address.is_loopback() || address.is_unspecified() || address.is_multicast();
         ensure(
-            !is_local,
+            !is_unreachable,
             &flag,
             "use an address that other machines can reach, or `none` to serve only 127.0.0.1",
         )?;
@@ -321,7 +330,9 @@ fn check_advertised(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Checks the sections `restore` and `backup`, without contacting a store.
 fn check_stores(config: &Config) -> Result<(), ConfigError> {
+    // Reading the source validates the section `restore`.
     Source::read(config)?;
 
     if StoreConfig::for_backup(config)?.is_some() {

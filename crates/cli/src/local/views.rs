@@ -72,6 +72,7 @@ impl Views {
         Self { inner: Rc::new(Inner { views: RefCell::new(views), changes: watch::Sender::new(0) }) }
     }
 
+    /// Returns a copy of an instance's view, or `None` if the plan has no such instance.
     pub(crate) fn view(&self, name: &str) -> Option<View> {
         self.inner.views.borrow().get(name).cloned()
     }
@@ -108,7 +109,8 @@ impl Views {
         Some(name.clone())
     }
 
-    /// Returns the addresses of the ready servers, in the given order.
+    /// Returns the addresses of the ready servers, in the given order. Each of `servers` is the
+    /// name of an instance and its address.
     pub(crate) fn ready_servers(&self, servers: &[(String, SocketAddr)]) -> Vec<SocketAddr> {
         let views = self.inner.views.borrow();
         servers

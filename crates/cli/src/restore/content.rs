@@ -16,12 +16,15 @@ use supervisor_runtime::records::{ApiServerSettings, KmsSettings};
 use super::rules::Rejection;
 use crate::stored_object::{Keyring, NONCE_BYTES};
 
-/// These change all the time, and would hide the differences that matter.
+/// Resources that the report omits. They change all the time, and would hide the differences that
+/// matter.
 const TRANSIENT: [&str; 4] = ["events", "leases", "masterleases", "peerserverleases"];
-/// The objects of these resources are listed by name, because they stand for much or for real machines.
+/// The objects of these resources are listed by name, because each contains many other objects, or
+/// stands for a real machine or disk.
 const NAMED: [&str; 3] = ["namespaces", "nodes", "persistentvolumes"];
 const MAX_NAMES: usize = 10;
-/// The fence stores these IDs of up to 1 KiB each in an annotation. An undo asks for any further ones.
+/// The most KMS key IDs that the undo command lists. The fence stores them in an annotation, and
+/// each can have 1 KiB. An undo asks for consent to any further keys.
 const MAX_UNDO_KMS_KEYS: usize = 32;
 const KUBEADM_CONFIG: &str = "configmaps/kube-system/kubeadm-config";
 
@@ -33,11 +36,14 @@ enum Effect {
     Recreated,
 }
 
-/// Takes all current objects, and then all restored ones.
+/// Compares the restored data with the running cluster. Call [`Self::add_current`] for all current
+/// objects, then [`Self::add_restored`] for all restored ones, and then [`Self::finish`].
 pub(super) struct Content {
     /// The key with which the API servers write.
     current_key: Keyring,
+    /// The current keys, and those of the restored state.
     all_keys: Keyring,
+    /// The API servers' part of the settings record, if it has one.
     api: Option<ApiServerSettings>,
     /// `apiServer.encryption.resources`.
     encrypted_resources: Vec<String>,
@@ -49,7 +55,7 @@ pub(super) struct Content {
     running: Inventory,
     restored: Inventory,
     /// The hash of each current object that the restored data has not had so far, by its etcd key.
-    current: BTreeMap<Vec<u8>, [u8; 32]>,
+    unmatched: BTreeMap<Vec<u8>, [u8; 32]>,
     report: Report,
 }
 
@@ -74,7 +80,9 @@ pub(super) struct Report {
 }
 
 impl Content {
-    /// `config` holds the values of cluster-bootstrap, which include the encrypted resources.
+    /// `current` and `restored` are the encryption keys of the running cluster and of the restored
+    /// state. `config` holds the values of cluster-bootstrap, which include the encrypted
+    /// resources.
     pub(super) fn new(
         current: &[EncryptionKey],
         restored: &[EncryptionKey],
@@ -94,23 +102,27 @@ impl Content {
             current_kms_key: None,
             running: Inventory::new(keys.clone()),
             restored: Inventory::new(keys),
-            current: BTreeMap::new(),
+            unmatched: BTreeMap::new(),
             report: Report::default(),
         }
     }
 
-    /// Notes the hash of an object's plain text, so that a new encryption key is not reported.
+    /// Records an object of the running cluster. The hash is that of the plain text, so that an
+    /// object that differs only in its encryption key does not count as changed.
     pub(super) fn add_current(&mut self, object: &Change) {
         if let Some(value) = &object.value
             && self.running.add(&object.key, value).is_some()
         {
             let hash = Sha256::digest(self.all_keys.decrypt(value).as_ref().unwrap_or(value));
-            self.current.insert(object.key.clone(), hash.into());
+            self.unmatched.insert(object.key.clone(), hash.into());
         }
     }
 
-    /// Returns the write that encrypts the object with the current key, if it has another one. A key that a
-    /// rotation is about to remove counts as another one.
+    /// Records a restored object. Ignores etcd keys that are not Kubernetes objects.
+    ///
+    /// If the object is encrypted with another local key than the current one, returns the write
+    /// that encrypts it again. That includes keys that the API servers still have, because a
+    /// rotation may be about to remove them.
     pub(super) fn add_restored(&mut self, object: &Change, nonce: [u8; NONCE_BYTES]) -> Option<Change> {
         let key = &object.key;
         let value = object.value.as_ref()?;
@@ -151,7 +163,7 @@ impl Content {
 
     /// Reports a restored object that the running cluster lacks, or has with another content.
     fn compare_with_current(&mut self, resource: String, key: &[u8], plain: &[u8]) {
-        match self.current.remove(key) {
+        match self.unmatched.remove(key) {
             None => self.report.add(resource, key, Effect::Recreated),
             Some(hash) if hash[..] != Sha256::digest(plain)[..] => {
                 self.report.add(resource, key, Effect::Reverted);
@@ -160,13 +172,13 @@ impl Content {
         }
     }
 
-    /// Fails if the API servers could not use the restored objects. The member checks the quota.
+    /// Returns the report. Fails if the API servers could not use the restored objects.
     pub(super) fn finish(mut self) -> Result<Report, Rejection> {
         let names = self.all_keys.names();
         check(&self.restored, &self.expected(&names))?;
 
         // Only the objects that the restored data lacks are left.
-        for key in self.current.keys() {
+        for key in self.unmatched.keys() {
             if let Some(resource) = self.running.keys().resource(key) {
                 self.report.add(resource.name, key, Effect::Deleted);
             }
@@ -193,18 +205,22 @@ impl Content {
         data.kms_key_ids().iter().filter(is_known).cloned()
     }
 
+    /// Returns what the API servers need from the restored data. `secretbox` names the available
+    /// local keys.
     fn expected<'a>(&'a self, secretbox: &'a [String]) -> Expected<'a> {
         let kms = self.kms();
-        let serves = !self.running.resources().is_empty();
+        let etcd_serves = !self.running.resources().is_empty();
         Expected {
             is_kubernetes: true,
             secretbox: Some(secretbox),
             kms: kms.map_or(KmsPlugin::Absent, |kms| KmsPlugin::Named(&kms.name)),
             kms_resources: kms.map(|kms| kms.resources.iter().cloned().collect()),
-            // If etcd does not serve, the API is down already, and a retired key cannot make that worse.
-            kms_key_ids: serves.then(|| self.known_kms_keys(&self.restored).collect()),
+            // `None` skips the check of the KMS keys. If etcd does not serve, the API is down
+            // already, and a retired key cannot make that worse.
+            kms_key_ids: etcd_serves.then(|| self.known_kms_keys(&self.restored).collect()),
             // The data is this cluster's own, so another default ServiceCIDR is only a tenant's edit.
             service_subnet: None,
+            // The etcd member checks the quota.
             quota: None,
         }
     }

@@ -36,8 +36,10 @@ const MAX_RECORD_BYTES: u64 = 256 * 1024;
 pub(super) struct Connection {
     pub(super) instance: String,
     channel: Channel,
+    /// The process in the Pod that carries the channel. `None` on one machine.
     process: Option<AttachedProcess>,
-    /// kube does not close the pipes of a process whose connection has broken.
+    /// Completes when `process` ends, and never without one. The channel cannot tell, because kube
+    /// does not close the pipes of a process whose connection has broken.
     ended: Fuse<LocalBoxFuture<'static, ()>>,
 }
 
@@ -48,7 +50,8 @@ impl Connection {
         Ok(self.exchange(request, &[]).await?.0)
     }
 
-    /// Sends a request whose time depends on the size of the data.
+    /// Sends a request whose time depends on the size of the data. Returns the response and its
+    /// data.
     pub(super) async fn transfer<T: DeserializeOwned>(
         &mut self,
         request: impl Serialize,
@@ -58,7 +61,8 @@ impl Connection {
         self.exchange(request, data).await
     }
 
-    /// Asks etcd-backup to store etcd's current revision. The connection stays usable after the inner error.
+    /// Asks etcd-backup to store etcd's current revision. The outer error is a failure of the
+    /// connection. The inner error is etcd-backup's answer, and leaves the connection usable.
     pub(super) async fn flush(&mut self, max_wait: Duration) -> Result<Result<StoredState, NotStored>> {
         self.channel.timeout = max_wait + RESPONSE_TIMEOUT;
         Ok(self.exchange(service::Request::Flush { max_wait }, &[]).await?.0)
@@ -76,9 +80,11 @@ impl Connection {
         .await
     }
 
+    /// Runs `work` on the channel, and fails if the process in the Pod ends first.
     async fn run<T>(&mut self, work: impl AsyncFnOnce(&mut Channel) -> Result<T, ChannelError>) -> Result<T> {
         let result = tokio::select! {
-            // The last message may explain the end.
+            // Prefer a message that has already arrived, because it may explain why the process
+            // ended.
             biased;
             result = work(&mut self.channel) => result,
             () = &mut self.ended => return Err(cannot_connect(&self.instance)),
@@ -86,6 +92,7 @@ impl Connection {
         result.map_err(|error| self.error(error))
     }
 
+    /// Converts an error of the channel into one that names the instance.
     pub(super) fn error(&self, error: ChannelError) -> anyhow::Error {
         match error {
             ChannelError::Closed(_) => cannot_connect(&self.instance),
@@ -169,6 +176,7 @@ impl<'a> Instances<'a> {
         };
         let mut connection = Connection { instance: instance.to_owned(), channel, process, ended };
 
+        // etcd-backup also serves other commands, so the client first states its purpose.
         if component == Component::EtcdBackup {
             connection.run(async |channel| channel.send(Purpose::Restore, &[]).await).await?;
         }
@@ -186,6 +194,7 @@ impl<'a> Instances<'a> {
         }
     }
 
+    /// Writes the fence. `None` removes it.
     pub(super) async fn set_fence(&self, value: Option<&Fence>) -> Result<()> {
         match (self, value) {
             (Self::Local(paths, _), Some(value)) => {
@@ -219,7 +228,8 @@ impl<'a> Instances<'a> {
         Ok(())
     }
 
-    /// Fails for a missing or damaged record, because the API servers could not start again without it.
+    /// Reads the settings record. Fails if it is missing or damaged, because the API servers could
+    /// not start again without it.
     pub(super) async fn settings_record(&self) -> Result<RecordedSettings> {
         let text = match self {
             Self::Local(paths, _) => read_optional(&paths.settings_record())?,
@@ -238,6 +248,7 @@ impl<'a> Instances<'a> {
     }
 
     /// Returns the settings of cluster-bootstrap, which publishes them in the hosted cluster.
+    /// Returns `None` if it has no Pod, or if this command cannot parse its values.
     pub(super) async fn bootstrap_config(&self) -> Result<Option<Config>> {
         let component = Component::ClusterBootstrap;
         let values = match self {
@@ -265,6 +276,8 @@ impl<'a> Instances<'a> {
 async fn kill_local(paths: &StatePaths, instance: &str) -> Result<()> {
     let failed =
         || anyhow!("cannot stop {instance}; run the command as the user who started the control plane");
+
+    // Without a pid file or a process, the supervisor has already exited.
     let Some(file) = PidFile::read(paths, instance) else { return Ok(()) };
     let Some(process) = file.process.open().map_err(|_| failed())? else { return Ok(()) };
 

@@ -76,9 +76,18 @@ pub(super) struct Prepared {
     pub(super) summary: String,
 }
 
-/// Makes each member follow the cluster record, and returns the first name and all states of those
-/// that did. The others cannot form a quorum.
-pub(super) async fn sync_members(instances: &Instances<'_>) -> Result<(String, Vec<MemberState>)> {
+/// The etcd members that have responded to [`sync_members`]. There is at least one.
+pub(super) struct SyncedMembers {
+    /// The lowest name. This member builds the copy, because a scale-down removes it last.
+    first: String,
+    pub(super) states: Vec<MemberState>,
+}
+
+/// Connects to each etcd member, which makes it follow the cluster record before it reports its
+/// state.
+///
+/// Fails if a member serves another restore, or if those that do not respond could form a quorum.
+pub(super) async fn sync_members(instances: &Instances<'_>) -> Result<SyncedMembers> {
     let running = instances.running(Component::Etcd).await?;
     let sync = async |name: String| {
         let (_, state) = instances.connect::<MemberState>(Component::Etcd, &name).await?;
@@ -88,8 +97,10 @@ pub(super) async fn sync_members(instances: &Instances<'_>) -> Result<(String, V
 
     let mut names = Vec::new();
     let mut states = Vec::new();
+    // Until enough members have responded, this holds the error to report.
     let mut majority = Err(not_running(Component::Etcd));
     loop {
+        // Each connection has a timeout of its own, so the wait ends even without a majority.
         let max_wait = if majority.is_ok() { MINORITY_TIMEOUT } else { Duration::MAX };
         match timeout(max_wait, pending.next()).await {
             Ok(Some(Ok((name, state)))) => {
@@ -99,15 +110,16 @@ pub(super) async fn sync_members(instances: &Instances<'_>) -> Result<(String, V
             }
             Ok(Some(Err(error))) if is_busy(&error) => return Err(error),
             Ok(Some(Err(error))) if states.is_empty() => majority = Err(error),
+            // Once a member has responded, `check_majority` decides whether the failures matter.
             Ok(Some(Err(_))) => {}
+            // All attempts have ended, or the remaining minority is too slow.
             Ok(None) | Err(_) => break,
         }
     }
     majority?;
 
-    // A scale-down removes the first member last.
     let first = names.into_iter().min().unwrap_or_default();
-    Ok((first, states))
+    Ok(SyncedMembers { first, states })
 }
 
 pub(super) async fn connect_backup(instances: &Instances<'_>) -> Result<Connection> {
@@ -123,6 +135,7 @@ fn not_running(component: Component) -> anyhow::Error {
     )
 }
 
+/// Builds and checks a copy of the requested state on one member's volume. Replaces no data.
 pub(super) async fn prepare(
     instances: &Instances<'_>,
     control_plane: &Target,
@@ -134,12 +147,13 @@ pub(super) async fn prepare(
     let identity: Identity = String::from_utf8_lossy(&identity_text).parse().context(wrong_identity)?;
 
     let mut backup = connect_backup(instances).await?;
-    let (first, states) = sync_members(instances).await?;
+    let SyncedMembers { first, states } = sync_members(instances).await?;
     let SelectedState { timeline, target } = request.state.clone();
     let is_latest = target == backup::store::Target::Latest;
     let serves = rules::check_members(&states, is_latest, request.discard_data)?;
 
-    // This also proves that the identity can undo the restore.
+    // Opening the current keys also proves that the identity can undo the restore. Invalid base64
+    // becomes an empty bundle, which fails to open.
     let keys: CurrentKeys = backup.call(service::Request::Keys).await?;
     let current_bundle = KeyBundle::open(&STANDARD.decode(&keys.bundle).unwrap_or_default(), &identity)
         .context(wrong_identity)?;
@@ -155,10 +169,12 @@ pub(super) async fn prepare(
          backup.recipients at that time to the identity file, or choose another state",
     )?;
     let restored = DataKeys::open(&restored_bundle.keys, &identity)?;
-    let version =
+    let version_difference =
         rules::check_version(restored.kubernetes_version.as_deref(), current.kubernetes_version.as_deref())?;
 
-    let mut member = build_copy(instances, &mut backup, &first, &mut planned, request.confirmed).await?;
+    // A preview must not delete quarantined data to make space.
+    let may_reclaim = request.confirmed;
+    let mut member = build_copy(instances, &mut backup, &first, &mut planned, may_reclaim).await?;
 
     let settings = instances.settings_record().await?;
     let config = Box::pin(instances.bootstrap_config()).await?;
@@ -177,7 +193,7 @@ pub(super) async fn prepare(
     member.transfer::<()>(member::Request::Finish, &[]).await?;
 
     let mut differences = changed_settings(config.as_ref(), &settings, &report);
-    differences.extend(version);
+    differences.extend(version_difference);
     let summary = summary(&planned.description, &report, &differences, serves);
     Ok(Prepared {
         backup,
@@ -190,8 +206,10 @@ pub(super) async fn prepare(
     })
 }
 
-/// Returns the hash of the KMS key on which the ready API servers agree. The report of a sleeping one can
-/// be days old.
+/// Returns the hash of the KMS key on which the ready API servers agree. Sleeping API servers do
+/// not count, because their report can be days old.
+///
+/// Returns `None` if they disagree or cannot be asked. No key is then exempt from `--kms-key-id`.
 async fn current_kms_key(control_plane: &Target) -> Option<String> {
     let status = control_plane.observer().await.ok()?.status().await.ok()?;
     let serving = status.of(Component::KubeApiserver).filter(|it| it.ready && it.is_in(State::Running));
@@ -210,11 +228,14 @@ async fn check_undo(backup: &mut Connection, request: &RestoreRequest) -> Result
 
     let undo = Undo::decide(stored.is_ok(), request.discard_data);
     if let Err(cause) = stored {
-        if undo.is_none() && request.confirmed {
+        let needs_discard_data = undo.is_none();
+        if needs_discard_data && request.confirmed {
             return Err(cause).context(NO_UNDO);
         }
         print_stderr(&format!("Warning: if you restore now, you cannot undo it: {cause}."));
     }
+    // Only a preview gets here without a decision. It shows the restore that `--discard-data` would
+    // do.
     Ok(undo.unwrap_or(Undo::Impossible))
 }
 
@@ -264,7 +285,9 @@ async fn copy(backup: &mut Connection, member: &mut Connection) -> Result<Option
     Ok(None)
 }
 
-/// The encryption keys stay in this process, so that etcd's Pods never see them.
+/// Passes the current and the restored objects through `content`, and writes the objects that it
+/// has encrypted again to the copy. This runs in the command, so that etcd's Pods never see the
+/// keys.
 async fn check_objects(member: &mut Connection, mut content: Content, serves: bool) -> Result<Report> {
     while serves && let Some(page) = read_page(member, member::Request::ReadCurrent).await? {
         for object in &page {
@@ -286,13 +309,16 @@ async fn check_objects(member: &mut Connection, mut content: Content, serves: bo
     Ok(content.finish()?)
 }
 
+/// Returns the next objects, or `None` at their end.
 async fn read_page(member: &mut Connection, request: member::Request) -> Result<Option<Vec<Change>>> {
     let ((), data) = member.transfer(request, &[]).await?;
     let page = Change::decode_all(&data).map_err(|_| member.error(ChannelError::Unexpected))?;
     Ok(if page.is_empty() { None } else { Some(page) })
 }
 
-/// A tenant can edit `kubeadm-config`, so a difference is only reported.
+/// Describes the settings in which the restored `kubeadm-config` differs from the current values.
+/// Returns nothing if either is unknown. A difference is no error, because a tenant can edit that
+/// ConfigMap.
 fn changed_settings(config: Option<&Config>, record: &RecordedSettings, report: &Report) -> Vec<String> {
     let (Some(stored), Some(config)) = (&report.kubeadm_config, config) else {
         return Vec::new();

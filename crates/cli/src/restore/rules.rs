@@ -76,18 +76,21 @@ pub(super) fn may_have_data(states: &[MemberState]) -> bool {
 pub(super) fn has_switched(states: &[MemberState], id: &str, waited: Duration) -> Option<bool> {
     let switched = states.iter().filter(|state| state.recovery.as_deref() == Some(id)).count();
     if switched > 0 {
-        // The others read the record before the switch, and may still serve the old data.
+        // The other members last read the cluster record before the switch. They could serve the
+        // old data as long as they are a majority.
         let others_lack_quorum = switched * 2 >= members(states);
         return if others_lack_quorum { Some(true) } else { None };
     }
 
-    // A member that does not respond may be about to commit.
+    // A member that does not respond may be about to commit. It gives up after `COMMIT_TIMEOUT`,
+    // and waiting twice as long leaves a margin.
     let may_still_commit = !all_respond(states) && waited <= COMMIT_TIMEOUT * 2;
     if may_still_commit { None } else { Some(false) }
 }
 
 /// Checks that an instance can be stopped, and that its replacement can start.
 pub(super) fn check_restart(instance: &InstanceStatus) -> Result<(), Rejection> {
+    // Only a Pod has a node. Stopping it depends on that node, while a local process can be killed.
     if instance.node.is_some() && instance.state == RowState::Unresponsive {
         Err(Rejection::Unresponsive(instance.name.clone()))
     } else if instance.problems.iter().any(|problem| problem.reason == Reason::ConfigurationNotLoaded) {
@@ -97,6 +100,9 @@ pub(super) fn check_restart(instance: &InstanceStatus) -> Result<(), Rejection> 
     }
 }
 
+/// Checks that the members' states allow the restore. `is_latest` means that the operator has
+/// selected no earlier state.
+///
 /// Returns whether etcd serves. If it does, its last write must be stored before the switch.
 pub(super) fn check_members(
     states: &[MemberState],
@@ -117,8 +123,11 @@ pub(super) fn check_members(
     Ok(serves)
 }
 
-/// Compares two version records, and describes a difference that is allowed. Kubernetes reads the data of
-/// the previous minor version, as in an upgrade.
+/// Compares the version record of the restored state (`then`) with the current one (`now`).
+///
+/// Kubernetes reads the data of the previous minor version, as in an upgrade, so that difference is
+/// only described. Returns `None` for the same minor version, and if a record is missing or
+/// unreadable.
 pub(super) fn check_version(then: Option<&str>, now: Option<&str>) -> Result<Option<String>, Rejection> {
     let parse = |record: Option<&str>| Release::parse(record?).ok();
     let Some((then, now)) = parse(then).zip(parse(now)) else { return Ok(None) };
@@ -126,6 +135,7 @@ pub(super) fn check_version(then: Option<&str>, now: Option<&str>) -> Result<Opt
     match now.minor().checked_sub(then.minor()) {
         Some(0) => Ok(None),
         Some(1) => Ok(Some(format!("kubernetesVersion was {then}, and is now {now}"))),
+        // The state is from a newer version, or is more than one minor version behind.
         _ => Err(Rejection::Version { then, now }),
     }
 }

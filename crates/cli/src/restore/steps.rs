@@ -85,6 +85,7 @@ pub(super) fn next_step(last: Step, outcome: Outcome, undo: Undo) -> Next {
         (Step::StopApiServers | Step::StoreLastWrite, Outcome::Done) => Step::PrepareCommit,
         (Step::StoreLastWrite, Outcome::Failed) if undo == Undo::IfPossible => Step::PrepareCommit,
         (Step::PrepareCommit, Outcome::Done) => Step::Commit,
+        // A commit, or a failure up to it. Only the cluster record knows which data is in use.
         (
             Step::Fence | Step::StopApiServers | Step::StoreLastWrite | Step::PrepareCommit | Step::Commit,
             _,

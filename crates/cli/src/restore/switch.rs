@@ -52,6 +52,7 @@ pub(super) async fn run(
         None => (Step::AFTER_INTERRUPTION, Undo::Impossible),
     };
     let mut driver = Driver { instances, switch, prepared, lock: None };
+    // The cause to report if no step fails, but the cluster record shows no switch.
     let mut last_error = anyhow!(ABORTED);
 
     loop {
@@ -130,7 +131,7 @@ impl Driver<'_, '_> {
         self.instances.set_fence(Some(&Fence::Restore(self.switch.clone()))).await
     }
 
-    /// Leaves a fence in place that another command has set meanwhile.
+    /// Removes the fence of this restore. A fence that another command has set meanwhile stays.
     async fn remove_fence(&self) -> Result<()> {
         match self.instances.fence().await? {
             Some(Fence::Restore(current)) if current.id == self.switch.id => {
@@ -142,6 +143,7 @@ impl Driver<'_, '_> {
     }
 }
 
+/// Kills the API servers and the controllers. The fence keeps the new API servers from starting.
 async fn stop_api_servers(instances: &Instances<'_>) -> Result<()> {
     // New controllers wait for a ready API server, so they cannot fill their caches from a stopping one.
     let (stopped, restarted) = join(instances.replace(&API_SERVERS), instances.replace(&CONTROLLERS)).await;
@@ -157,14 +159,15 @@ async fn confirm(instances: &Instances<'_>, id: &str) -> Result<bool> {
     let began = Instant::now();
     let attempt = async || {
         let waited = began.elapsed();
-        let (_, states) = sync_members(instances).await?;
-        rules::has_switched(&states, id, waited)
+        let members = sync_members(instances).await?;
+        rules::has_switched(&members.states, id, waited)
             .context("the etcd members do not agree on the current cluster yet")
     };
     Box::pin(retry(FINISH_TIMEOUT, attempt)).await
 }
 
-/// Finds what would fail the switch, while that costs no outage.
+/// Checks for what is known to fail the switch. No API server has been stopped yet, so a failure
+/// here causes no outage.
 pub(super) async fn check_before_outage(
     instances: &Instances<'_>,
     target: &Target,
@@ -188,6 +191,7 @@ pub(super) async fn check_before_outage(
     }
 
     check_keys(prepared).await?;
+    // The fence of an interrupted restore was removed earlier, so a fence now is that of a move.
     ensure!(instances.fence().await?.is_none(), FENCED_FOR_MOVE);
     Ok(())
 }

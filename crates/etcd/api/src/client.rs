@@ -102,7 +102,8 @@ impl MemberClient {
         Self::balanced(&[endpoint.to_owned()], files).await
     }
 
-    /// Like [`Self::new`], for a member on the same machine. Its connection survives any stall.
+    /// Like [`Self::new`], for a member on the same machine. The client sends no pings, so its
+    /// connection stays open however long etcd stalls.
     pub async fn local(endpoint: String, files: &TlsFiles) -> Result<Self, EtcdError> {
         match local_client(&endpoint, files).await {
             Ok(client) => Ok(Self { client, endpoint }),
@@ -142,6 +143,8 @@ impl MemberClient {
         self.probe(timeout, "serve a local read", GetOptions::new().with_serializable()).await
     }
 
+    /// Reads [`PROBE_KEY`], and reports a denial as a result. `action` is a verb phrase for the
+    /// error.
     async fn probe(
         &self,
         timeout: Duration,
@@ -191,6 +194,7 @@ impl MemberClient {
         Ok(MemberStatus {
             cluster: ClusterId(header.cluster_id()),
             member: MemberId(header.member_id()),
+            // etcd reports the ID 0 while it knows no leader.
             leader: (status.leader() != 0).then(|| MemberId(status.leader())),
             learner: status.is_learner(),
             applied: status.raft_applied_index(),
@@ -366,12 +370,14 @@ fn listed_member(member: &etcd_client::Member) -> ListedMember {
         name: member.name().to_owned(),
         peer_urls: member.peer_urls().to_vec(),
         client_urls: member.client_urls().to_vec(),
+        // A member publishes its client URLs when it first starts.
         started: !member.client_urls().is_empty(),
         learner: member.is_learner(),
     }
 }
 
-/// A negative quota means unlimited. Early 3.6 releases report 0 for the default (etcd#20786).
+/// Converts the quota that etcd reports. A negative one means unlimited, and becomes `None`. Early
+/// 3.6 releases report 0 for the default (etcd#20786).
 fn quota(reported: i64) -> Option<u64> {
     if reported == 0 { Some(DEFAULT_QUOTA_BYTES) } else { u64::try_from(reported).ok() }
 }

@@ -20,6 +20,8 @@ impl MemberClient {
     /// Applies `changes` in one transaction. Leased keys get new leases with their full TTL.
     pub async fn apply(&self, changes: Vec<Change>) -> Result<(), EtcdError> {
         let mut client = self.client.clone();
+
+        // Keys with the same TTL share one lease.
         let mut leases = BTreeMap::new();
         for ttl in changes.iter().filter_map(|change| change.ttl) {
             if let Entry::Vacant(entry) = leases.entry(ttl) {
@@ -68,7 +70,7 @@ impl ChangeReader {
         }
         let page = self.client.read_page(&mut self.scan).await?;
 
-        // A key without a lease has the lease ID 0.
+        // Each lease is looked up once per page. The lease ID 0 means that a key has no lease.
         let mut ttls = BTreeMap::from([(0, None)]);
         let mut changes = Vec::new();
         for pair in page.kvs() {
@@ -81,7 +83,8 @@ impl ChangeReader {
         Ok(if changes.is_empty() { None } else { Some(changes) })
     }
 
-    /// The remaining seconds of a lease. etcd reports -1 for an expired one.
+    /// Returns the remaining seconds of a lease. An expired lease, for which etcd reports -1, has
+    /// 0.
     async fn ttl(&self, lease: i64) -> Result<u32, EtcdError> {
         let mut client = self.client.client.clone();
         let response =

@@ -45,7 +45,9 @@ impl MemberClient {
             let Some(pair) = page.kvs().first() else { break };
 
             candidates = KeySpace::candidates(pair.key());
-            // The first candidate is the root, and the second is the top-level directory.
+            // Continue after the key's top-level directory, which is the candidate after the root.
+            // If the key is in no directory, continue with the next possible key: itself and a zero
+            // byte.
             from = match candidates.get(1) {
                 Some(directory) => directory.end(),
                 None => [pair.key(), &[0]].concat(),
@@ -65,6 +67,8 @@ impl MemberClient {
         while !scan.is_finished() {
             let page = self.read_page(&mut scan).await?;
 
+            // Only the answer for the page's last key counts, because the scan continues from
+            // there.
             let mut may_skip = false;
             for pair in page.kvs() {
                 may_skip = visit(pair.key(), pair.value());

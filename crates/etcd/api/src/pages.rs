@@ -11,6 +11,8 @@ const OUT_OF_RANGE: i32 = 11;
 /// read a range of unknown length with a [`RangeScan`](crate::RangeScan).
 #[derive(Debug)]
 pub struct EtcdPages {
+    /// The limit of the next request. It starts at 1, and returns to 1 after a page that is too
+    /// large.
     keys: usize,
     max_keys: usize,
 }

@@ -91,13 +91,15 @@ impl PendingTransfer {
             .header("te", "trailers")
             .body(())?;
         let mut requests = requests.ready().await?;
-        let (response, message) = requests.send_request(headers, false)?;
+        let end_of_stream = false;
+        let (response, message) = requests.send_request(headers, end_of_stream)?;
 
         Ok(Self { address, requests, message, response, _connection: task })
     }
 
     /// Waits until the member has told its clients to start no more calls, or the connection has closed.
     pub async fn until_draining(&self) {
+        // `ready` fails once the connection accepts no new calls.
         while self.requests.clone().ready().await.is_ok() {
             sleep(POLL_INTERVAL).await;
         }
@@ -124,7 +126,8 @@ impl PendingTransfer {
         Err(TransferError::Rejected { address, message })
     }
 
-    /// Returns the fields that hold the call's status.
+    /// Sends the message, reads the response, and returns the fields that hold the call's gRPC
+    /// status.
     async fn exchange(&mut self, successor: MemberId) -> Result<HeaderMap, h2::Error> {
         // A gRPC message begins with a flag for compression, and its length.
         let request = MoveLeaderRequest { target_id: successor.0 }.encode_to_vec();
@@ -138,7 +141,8 @@ impl PendingTransfer {
             data?;
         }
 
-        // An error has no trailers.
+        // The status is in the trailers. A call that fails at once has none, and has it in the
+        // headers.
         Ok(body.trailers().await?.unwrap_or(head.headers))
     }
 }

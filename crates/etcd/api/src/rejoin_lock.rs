@@ -45,6 +45,7 @@ impl RejoinLock {
         let lease = client.request(REQUEST_TIMEOUT, "grant a lease", grant).await?.id();
 
         let put = || TxnOp::put(LOCK_KEY, owner, Some(PutOptions::new().with_lease(lease)));
+        // A key that does not exist has the create revision 0.
         let is_free = Compare::create_revision(LOCK_KEY, CompareOp::Equal, 0);
         let is_owned = Compare::value(LOCK_KEY, CompareOp::Equal, owner);
         // A transaction requires all of its conditions, so each alternative is a separate one.
@@ -73,7 +74,8 @@ impl RejoinLock {
         Self { cluster, lease, renewed_at, renewer, released: Cell::new(false) }
     }
 
-    /// The cluster in which the lock is certainly still held.
+    /// Returns the cluster in which the lock is certainly still held. Returns `None` after a
+    /// release, or if the lease may have expired.
     pub fn held_in(&self) -> Option<ClusterId> {
         let held = !self.released.get() && self.renewed_at.borrow().elapsed() < LOCK_TTL;
         held.then_some(self.cluster)

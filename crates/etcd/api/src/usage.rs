@@ -45,7 +45,9 @@ impl MemberClient {
     /// Names the three largest resources of at least 1 MiB for a status message, if there are any. It
     /// holds one page in memory at a time, and fails if a read does.
     pub async fn largest_resources(&self) -> Result<Option<String>, EtcdError> {
+        // If etcd holds no Kubernetes cluster, the default prefix is assumed.
         let keys = self.find_key_space(&KeySpace::default()).await?.unwrap_or_default();
+        // For etcd, the range from a zero byte to a zero byte means all keys.
         let mut scan = RangeScan::new([0], [0], PAGE).with_options(GetOptions::new().with_serializable());
         let mut largest = Vec::new();
         let mut current: Option<ResourceUsage> = None;
@@ -111,7 +113,8 @@ fn resource_of(keys: &KeySpace, key: &[u8]) -> Resource {
 
     // The top-level directory ends at the first slash after the leading byte.
     let slash = key.iter().skip(1).position(|byte| *byte == b'/').map(|index| index + 1);
-    // A directory that contains the objects would hide their resources.
+    // A directory that contains the Kubernetes prefix is not grouped, because the group would swallow
+    // all resources.
     if let Some(slash) = slash
         && !keys.key("").as_bytes().starts_with(&key[..=slash])
     {
@@ -123,6 +126,7 @@ fn resource_of(keys: &KeySpace, key: &[u8]) -> Resource {
         };
     }
 
+    // This range holds only `key`.
     Resource { name: "other keys".to_owned(), end: [key, &[0]].concat() }
 }
 

@@ -52,15 +52,16 @@ impl ForeignData {
 /// Checks that `volume` has the member's own data, or no etcd data at all. Call it before the first
 /// write to the volume. It blocks, changes nothing, and follows no symbolic links in its search.
 pub fn check_for_foreign_data(volume: &Path) -> Result<(), ForeignData> {
-    let has_own_data = list(&volume.join(DATA).join(LOG))?.iter().any(|(path, _)| is_log(path));
+    let has_own_data = list(&volume.join(DATA).join(LOG))?.iter().any(|entry| is_log(&entry.path));
     if has_own_data {
         return Ok(());
     }
 
+    // The lock file shows that a supervisor has used this volume before.
     let was_locked = volume.join(LOCK).exists();
     let mut directories = vec![volume.to_owned()];
     while let Some(directory) = directories.pop() {
-        for (path, is_directory) in list(&directory)? {
+        for Entry { path, is_directory } in list(&directory)? {
             if is_directory {
                 let is_skipped =
                     path.strip_prefix(volume).is_ok_and(|relative| is_known(relative, was_locked));
@@ -88,13 +89,21 @@ fn is_known(directory: &Path, was_locked: bool) -> bool {
     let name = directory.to_string_lossy();
     match name.strip_prefix(DATA) {
         Some("/member") => was_locked,
+        // A dot marks a quarantined or recovered copy.
         Some(suffix) => suffix.starts_with('.'),
         None => [RESTORE_IN_PLACE, PREFLIGHT].iter().chain(&FILE_SYSTEM).any(|known| *known == name),
     }
 }
 
-/// Returns the sorted paths in `directory`, and whether each is a directory. A missing one is empty.
-fn list(directory: &Path) -> Result<Vec<(PathBuf, bool)>, ForeignData> {
+/// An entry of a directory. Entries sort by path.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    path: PathBuf,
+    is_directory: bool,
+}
+
+/// Returns the sorted entries of `directory`. A missing directory counts as empty.
+fn list(directory: &Path) -> Result<Vec<Entry>, ForeignData> {
     match sorted_entries(directory) {
         Ok(entries) => Ok(entries),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
@@ -104,11 +113,11 @@ fn list(directory: &Path) -> Result<Vec<(PathBuf, bool)>, ForeignData> {
     }
 }
 
-fn sorted_entries(directory: &Path) -> io::Result<Vec<(PathBuf, bool)>> {
+fn sorted_entries(directory: &Path) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
-        entries.push((entry.path(), entry.file_type()?.is_dir()));
+        entries.push(Entry { path: entry.path(), is_directory: entry.file_type()?.is_dir() });
     }
     entries.sort();
     Ok(entries)

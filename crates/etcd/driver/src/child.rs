@@ -48,7 +48,7 @@ pub(crate) struct Child {
     pub(crate) leaving: Cell<bool>,
     /// Set when a restart for a higher quota must no longer wait for other members.
     pub(crate) interrupts_quorum: Cell<bool>,
-    /// The exit status and the error, once the process has exited.
+    /// The exit status and the error, once the process has exited. Empty until then.
     pub(crate) exit: RefCell<String>,
 }
 
@@ -77,6 +77,7 @@ impl Child {
         self.health().serves()
     }
 
+    /// Whether the quorum may depend on this member, even if it does not serve right now.
     pub(crate) fn may_be_voting(&self) -> bool {
         self.health().may_be_voting(self.now())
     }
@@ -85,7 +86,7 @@ impl Child {
         self.health().is_defragmenting(self.now())
     }
 
-    /// Has this process stopped, because a recovery has replaced its cluster.
+    /// Records that a recovery has replaced this cluster, and wakes the recovery task to stop etcd.
     pub(crate) fn abandon(&self) {
         self.abandoned.set(true);
         self.recovery_due.notify_one();
@@ -114,7 +115,7 @@ impl Child {
         self.status.borrow().as_ref().map(|status| status.member)
     }
 
-    /// Whether etcd was the leader when it last reported its status, and nothing contradicts that.
+    /// Whether etcd was the leader in its last status, unless the peers now serve under another leader.
     pub(crate) fn leads(&self) -> bool {
         !self.health().is_left_behind(self.now())
             && self.status.borrow().as_ref().is_some_and(MemberStatus::is_leader)

@@ -18,7 +18,7 @@ use supervisor_runtime::{RestartRequester, container_memory_limit};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::child::Child;
+use crate::child::{Child, Maintenance};
 use crate::cluster::objects::template_quota;
 use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, display_name};
 use crate::member::Member;
@@ -49,11 +49,11 @@ const CORRUPT_SINGLE_MEMBER: &str = "CORRUPT; the alarm was restored with the da
 
 /// Runs until it is dropped.
 pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartRequester) {
-    let given = &member.config.etcd.defragmentation;
-    let policy = given.enabled.then_some(etcd_planner::DefragmentationPolicy {
-        free_percent: given.min_free_percent,
-        free_bytes: given.min_free_bytes.0,
-        stable_period: given.settle_time.0,
+    let settings = &member.config.etcd.defragmentation;
+    let policy = settings.enabled.then_some(etcd_planner::DefragmentationPolicy {
+        free_percent: settings.min_free_percent,
+        free_bytes: settings.min_free_bytes.0,
+        stable_period: settings.settle_time.0,
     });
 
     let line = |key, log_message| StatusLine::new(&member.status, key, log_message);
@@ -160,7 +160,7 @@ impl SpaceManager<'_> {
         until_check.clamp(Duration::from_millis(100), ALARM_INTERVAL)
     }
 
-    /// Called while another member leads or nothing can be done.
+    /// Forgets the plan and clears its reports, because another member leads or the data is corrupt.
     fn reset(&mut self) {
         self.planner.reset();
         self.scan = None;
@@ -173,13 +173,16 @@ impl SpaceManager<'_> {
     /// Observes the cluster and carries out at most one action.
     async fn round(&mut self) -> Result<(), EtcdError> {
         let etcd = self.member.etcd.grpc().await?;
-        let known = self.idle_follower_status();
-        let status = if let Some(status) = known { status } else { etcd.status(REQUEST_TIMEOUT).await? };
+        let status = match self.idle_follower_status() {
+            Some(cached) => cached,
+            None => etcd.status(REQUEST_TIMEOUT).await?,
+        };
         self.report_interruption(status.used_bytes).await;
 
         if !status.has_errors {
             self.quota = QuotaPlanner::default();
         } else if Box::pin(self.raise_quota(&etcd, &status)).await.is_some() {
+            // etcd is about to restart.
             return Ok(());
         }
 
@@ -192,6 +195,7 @@ impl SpaceManager<'_> {
         if !alarms.corrupt.is_empty() {
             // etcd rejects even compaction in this state.
             self.reset();
+            // Without the list, the message names members by their IDs.
             let listed = etcd.member_list(REQUEST_TIMEOUT).await.unwrap_or_default();
             self.corrupt.set(&corruption_remedy(&alarms.corrupt, &listed));
             return Ok(());
@@ -233,6 +237,7 @@ impl SpaceManager<'_> {
         if self.planner.capacity_matters(space(status)) {
             self.report_capacity().await;
         } else {
+            // This withdraws the capacity, which would become stale.
             self.member.peer_status.update(|published| published.heap_bytes = None);
         }
     }
@@ -314,6 +319,8 @@ impl SpaceManager<'_> {
     }
 
     /// Requests a restart with the template's quota, if etcd is full and that quota is higher.
+    /// Returns the restart if it was requested. After a failed read it returns `None`, and a later
+    /// round tries again.
     async fn raise_quota(&mut self, etcd: &MemberClient, status: &MemberStatus) -> Option<QuotaRestart> {
         let Self { member, child, .. } = *self;
         let set = member.desired.set()?;
@@ -364,11 +371,11 @@ impl SpaceManager<'_> {
 
     /// Publishes what the leader needs to know before it defragments this member.
     async fn report_capacity(&self) {
-        let Some((heap_bytes, sends_snapshot)) = self.member.etcd.heap_and_snapshot().await else { return };
+        let Some(load) = self.member.etcd.load().await else { return };
         self.member.peer_status.update(|status| {
-            status.heap_bytes = Some(heap_bytes);
+            status.heap_bytes = Some(load.heap_bytes);
             status.memory_limit_bytes = container_memory_limit();
-            status.sends_snapshot = sends_snapshot;
+            status.sends_snapshot = load.sends_snapshot;
         });
     }
 
@@ -398,6 +405,7 @@ impl SpaceManager<'_> {
             votes: listed.started && !listed.learner,
             serves: false,
             defragmenting: false,
+            // The local member leads, and the API servers connect to the leader.
             has_clients: listed.id == local.member,
             database: databases.get(&listed.id).copied(),
             capacity: None,
@@ -424,6 +432,7 @@ impl SpaceManager<'_> {
                 space.serves = true;
                 space.capacity = peer_status.current().capacity();
             } else if let Some(known) = self.find(listed, space.id) {
+                // A supervisor that does not respond leaves the capacity unknown.
                 let supervisor = supervisors.get(&known.name).copied().unwrap_or_default();
                 space.serves = serving.contains(&known.name);
                 space.capacity = supervisor.capacity();
@@ -443,7 +452,8 @@ impl SpaceManager<'_> {
         self.member.desired.find(listed.iter().find(|listed| listed.id == id)?)
     }
 
-    /// While writes are stopped, the status is part of the alarm text.
+    /// Shows `text` as the status, which an empty text clears. While writes are stopped, it becomes
+    /// part of the alarm text instead.
     fn report(&mut self, writes_stopped: bool, text: &str) {
         if !writes_stopped {
             return self.status.set(text);
@@ -486,10 +496,7 @@ impl SpaceManager<'_> {
             None => None,
         };
         let leads = etcd.confirm_leadership(REQUEST_TIMEOUT).await;
-        // While writes are stopped, a stuck update must not block the fix. An eviction still takes
-        // precedence, because the update may be raising the quota.
-        let pods_change = maintenance.borrow().evicting
-            || (maintenance.borrow().pod_change.is_some() && !view.writes_stopped);
+        let pods_change = pods_take_precedence(&maintenance.borrow(), view.writes_stopped);
 
         if leads
             && !pods_change
@@ -529,6 +536,7 @@ impl SpaceManager<'_> {
         self.record(result.inspect_err(|error| tracing::warn!(%error, "cannot transfer leadership")));
     }
 
+    /// Passes the result of an action to the planner, and keeps an error for the status.
     fn record(&mut self, result: Result<(), EtcdError>) {
         match result {
             Ok(()) => self.planner.finished(self.started.elapsed()),
@@ -536,6 +544,14 @@ impl SpaceManager<'_> {
         }
         self.last_error = result.err().map(|error| error.to_string());
     }
+}
+
+/// Whether a defragmentation must wait for a rollout or a scale-down.
+///
+/// While writes are stopped, a stuck update must not block the fix. An eviction still takes
+/// precedence, because the update may be raising the quota.
+fn pods_take_precedence(maintenance: &Maintenance, writes_stopped: bool) -> bool {
+    maintenance.evicting || (maintenance.pod_change.is_some() && !writes_stopped)
 }
 
 fn space(status: &MemberStatus) -> DatabaseSpace {

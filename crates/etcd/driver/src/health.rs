@@ -23,8 +23,10 @@ use crate::member::Member;
 /// The name under which the probes report a denial.
 pub(crate) const ACCESS_CHECK: &str = "access";
 
-/// Runs one poll of the lifecycle.
+/// Answers one health poll of the lifecycle. It starts the probes that the planner asks for, and waits
+/// for responses as long as the planner says. A probe that takes longer stays open for the next poll.
 pub(crate) async fn poll(member: &Rc<Member>, child: &Child) -> Health {
+    // These responses have arrived since the last poll.
     while let Some(Ok(response)) = child.probe.borrow_mut().try_join_next() {
         child.observe(response);
     }
@@ -59,6 +61,7 @@ pub(crate) async fn poll(member: &Rc<Member>, child: &Child) -> Health {
     Health { alive: outcome(decision.alive), ready: outcome(decision.ready) }
 }
 
+/// Sends one read to the local etcd, and returns its duration or its error.
 async fn read(member: Rc<Member>, probe: Probe) -> Observation {
     let sent = Instant::now();
     let result = match member.etcd.grpc().await {
@@ -80,6 +83,7 @@ async fn read(member: Rc<Member>, probe: Probe) -> Observation {
     Observation::Response(probe, result)
 }
 
+/// Sets or clears the problem that etcd does not accept the supervisor as a client.
 fn report_access(member: &Member, result: &Result<Access, EtcdError>) {
     let problem = match result {
         Ok(Access::Granted) => None,

@@ -33,6 +33,7 @@ const NODE_OR_NEW_VOLUME: &str = "bring the node back, or let the member start w
 struct Absent {
     name: String,
     evidence: Rc<RefCell<VolumeEvidence>>,
+    /// The origin of the times in `evidence`.
     since: Instant,
     /// Follows the member's Pod until it is dropped.
     watch: Option<JoinSet<()>>,
@@ -40,6 +41,7 @@ struct Absent {
 
 /// What the leader reports about an absent member.
 struct Report {
+    member: String,
     message: String,
     remedy: String,
 }
@@ -47,13 +49,15 @@ struct Report {
 /// Runs until it is dropped. Returns at once if the member list is fixed.
 pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
     let Some(set) = member.desired.set() else { return };
+    // A timeout of zero turns the replacement off.
     let replaces_volumes = !member.config.etcd.lost_volume_timeout.0.is_zero();
     let problem = ProblemGuard::new(&member.status, "lostVolume");
     let mut absent = BTreeMap::new();
 
     loop {
         base_wait::next_tick(INTERVAL).await;
-        let mut before = std::mem::take(&mut absent);
+        // A member that responds again is not carried over, which drops its evidence and its watch.
+        let mut previously_absent = std::mem::take(&mut absent);
 
         // The leader alone reports. The evidence of the others is needed only to delete a claim.
         if !replaces_volumes && !child.leads() {
@@ -63,17 +67,18 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
 
         let mut reports = Vec::new();
         for peer in member.peers.states().await {
-            if peer.intent != PeerIntent::Unknown {
+            let responds = peer.intent != PeerIntent::Unknown;
+            if responds {
                 continue;
             }
 
-            let mut missing = before.remove(&peer.name).unwrap_or_else(|| Absent::new(&peer.name));
+            let mut missing = previously_absent.remove(&peer.name).unwrap_or_else(|| Absent::new(&peer.name));
             if replaces_volumes {
                 missing.watch(&set.api);
             }
             if child.leads() {
                 let report = Box::pin(missing.check(&member, &set.api)).await;
-                reports.extend(report.map(|report| (peer.name.clone(), report)));
+                reports.extend(report);
             }
             absent.insert(peer.name, missing);
         }
@@ -81,17 +86,17 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
     }
 }
 
-/// Returns one problem for the reports about these members.
-fn combine(reports: &[(String, Report)]) -> Option<Problem> {
+/// Merges the reports into one problem.
+fn combine(reports: &[Report]) -> Option<Problem> {
     if reports.is_empty() {
         return None;
     }
 
-    let messages: Vec<_> = reports.iter().map(|(_, it)| it.message.as_str()).collect();
-    let mut remedies: Vec<_> = reports.iter().map(|(_, it)| it.remedy.as_str()).collect();
+    let messages: Vec<_> = reports.iter().map(|report| report.message.as_str()).collect();
+    let mut remedies: Vec<_> = reports.iter().map(|report| report.remedy.as_str()).collect();
     remedies.dedup();
 
-    let members = reports.iter().map(|(name, _)| name.clone()).collect();
+    let members = reports.iter().map(|report| report.member.clone()).collect();
     Some(Problem::new(Reason::EtcdVolumeLost, messages.join("; "), remedies.join("; ")).about(members))
 }
 
@@ -111,9 +116,12 @@ impl Absent {
         let evidence = Rc::clone(&self.evidence);
         let since = self.since;
         self.watch.insert(JoinSet::new()).spawn_local(async move {
-            let observe = |event| {
-                let pod = if let Followed::Present(pod) = event { pod } else { Box::default() };
-                evidence.borrow_mut().observe(placement(&pod), since.elapsed());
+            let observe = |event: Followed<Pod>| {
+                let current = match &event {
+                    Followed::Present(pod) => placement(pod),
+                    Followed::Absent | Followed::Unavailable(_) => Placement::Unknown,
+                };
+                evidence.borrow_mut().observe(current, since.elapsed());
             };
             Box::pin(follow::<Pod>(&api, &name, observe)).await;
         });
@@ -122,7 +130,8 @@ impl Absent {
     /// Returns a report if the member's volume keeps its Pod off the nodes.
     async fn check(&self, member: &Member, api: &ManagementApi) -> Option<Report> {
         if self.watch.is_none() {
-            let pod = find::<Pod>(api, &self.name).await.ok()??;
+            // A Pod that is missing or cannot be read says nothing about its volume.
+            let Ok(Some(pod)) = find::<Pod>(api, &self.name).await else { return None };
             self.evidence.borrow_mut().observe(placement(&pod), self.since.elapsed());
         }
         if !self.evidence.borrow().has_conflict() {
@@ -132,6 +141,7 @@ impl Absent {
         match Box::pin(self.reconcile(member, api)).await {
             Ok(report) => report,
             Err(error) => Some(Report {
+                member: self.name.clone(),
                 message: format!("cannot replace the volume of {}: {}", self.name, error.summary()),
                 remedy: NODE_OR_NEW_VOLUME.to_owned(),
             }),
@@ -145,27 +155,31 @@ impl Absent {
         api: &ManagementApi,
     ) -> Result<Option<Report>, ManagementError> {
         let name = &self.name;
-        let Some((serving, voters)) = Box::pin(serving_voters(member, name)).await else { return Ok(None) };
+        let Some(Voters { serving, total }) = Box::pin(serving_voters(member, name)).await else {
+            return Ok(None);
+        };
 
-        // The watch may have stalled.
+        // The Pod is read again, because the watch may have stalled.
         let Some(pod) = find::<Pod>(api, name).await? else { return Ok(None) };
         let now = self.since.elapsed();
         self.evidence.borrow_mut().observe(placement(&pod), now);
 
         let timeout = member.config.etcd.lost_volume_timeout.0;
         let policy = VolumePolicy { timeout, requires_zones: requires_zones(&pod) };
-        let verdict = self.evidence.borrow().verdict(serving.len(), voters, policy, now);
+        let verdict = self.evidence.borrow().verdict(serving.len(), total, policy, now);
 
         let command = replace_volume(api.namespace(), name, &serving);
         Ok(match verdict {
             VolumeVerdict::Keep | VolumeVerdict::Cordoned => None,
             VolumeVerdict::Unproven => Some(Report {
+                member: name.clone(),
                 message: format!("{name} waits for the node with its volume"),
                 remedy: format!(
                     "{NODE_OR_NEW_VOLUME}; if the node of {name} will not return, run `{command}`"
                 ),
             }),
             VolumeVerdict::AwaitOperator => Some(Report {
+                member: name.clone(),
                 message: format!("{name} waits for a node that can reach its volume, and keeps its claim"),
                 remedy: format!(
                     "if the volume is zonal, add a node in its zone; or give {name} a new volume, which may \
@@ -173,6 +187,7 @@ impl Absent {
                 ),
             }),
             VolumeVerdict::Wait => Some(Report {
+                member: name.clone(),
                 message: format!(
                     "the node with the volume of {name} is gone; the member gets a new volume after {}s \
                      (etcd.lostVolumeTimeout)",
@@ -187,9 +202,11 @@ impl Absent {
         })
     }
 
+    /// Deletes the member's claim and evicts its Pod.
     async fn replace(&self, api: &ManagementApi, pod: Pod) -> Result<(), ManagementError> {
         let claim = format!("data-{}", self.name);
         delete_claim(api, &claim).await?;
+        // The evidence was about the old volume, and must not count against the new one.
         self.evidence.take();
         tracing::warn!(claim, "deleted the claim of a member whose node is gone");
 
@@ -198,8 +215,16 @@ impl Absent {
     }
 }
 
-/// Lists the serving voters other than `absent`, and counts all voters. `None` unless this member leads.
-async fn serving_voters(member: &Member, absent: &str) -> Option<(Vec<String>, usize)> {
+/// The voters of the cluster, as the leader sees them.
+struct Voters {
+    /// The names of the voters that serve a linearizable read, including the leader.
+    serving: Vec<String>,
+    total: usize,
+}
+
+/// Finds out which voters other than `absent` serve. Returns `None` unless this member is confirmed
+/// to lead a quorum, so no volume is replaced in doubt.
+async fn serving_voters(member: &Member, absent: &str) -> Option<Voters> {
     let etcd = member.etcd.grpc().await.ok()?;
     let listed = etcd.quorum(REQUEST_TIMEOUT).await.ok()?.members;
 
@@ -213,9 +238,10 @@ async fn serving_voters(member: &Member, absent: &str) -> Option<(Vec<String>, u
     if !etcd.confirm_leadership(REQUEST_TIMEOUT).await {
         return None;
     }
-    Some((serving, count_voters(&listed)))
+    Some(Voters { serving, total: count_voters(&listed) })
 }
 
+/// Reads from the Pod's conditions whether it has a node.
 fn placement(pod: &Pod) -> Placement<'_> {
     let disruption = pod.condition("DisruptionTarget").filter(|it| it.status == "True");
     if disruption.is_some_and(|it| it.reason.as_deref() == Some("DeletionByPodGC")) {

@@ -81,9 +81,9 @@ impl PreflightCommand {
     pub async fn execute(self) -> Result<(), PreflightError> {
         let mut words = self.child.into_iter();
         let program = PathBuf::from(words.next().unwrap_or_default());
-        let given: Vec<_> = words.collect();
-        let config = load_config(Component::Etcd, &self.values, &given)?;
-        let extra = [config.child_arguments(Component::Etcd), given].concat();
+        let command_line_flags: Vec<_> = words.collect();
+        let config = load_config(Component::Etcd, &self.values, &command_line_flags)?;
+        let extra = [config.child_arguments(Component::Etcd), command_line_flags].concat();
         config.validate_arguments(Component::Etcd, &extra)?;
 
         let own = [
@@ -101,6 +101,7 @@ impl PreflightCommand {
     }
 }
 
+/// Starts etcd and waits until it is ready. If it exits first, returns the last error in its log.
 async fn run_until_ready(etcd: &Spawn) -> Result<(), PreflightError> {
     let client = HealthClient::new(REQUEST_TIMEOUT)?;
     let last_error = Arc::<Mutex<LastError>>::default();

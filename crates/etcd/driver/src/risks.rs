@@ -23,7 +23,8 @@ const INTERVAL_PER_MEMBER: Duration = Duration::from_secs(30);
 /// Combines a burst of changes, and lets the leader read the new list of members first.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// Runs until it is dropped. `sets` has the StatefulSet, whose status changes when a Pod is replaced.
+/// Reports members that share a node, and deleted volume claims, until it is dropped. It checks at an
+/// interval, and when `sets` has a new state of the StatefulSet, as after the replacement of a Pod.
 pub(crate) async fn report(
     member: &Member,
     set: &StatefulSetMembers,
@@ -37,7 +38,7 @@ pub(crate) async fn report(
         sleep(SETTLE_TIME).await;
         let object = sets.borrow_and_update().clone();
 
-        // The remedy deletes a volume, so an outdated report must not stay.
+        // A failed check clears this problem. Its remedy deletes a volume, so it must not be outdated.
         nodes.set(shared_node(member, set, &object).await.unwrap_or_else(|error| {
             tracing::warn!(error = error.summary(), "cannot check whether members share a node");
             None
@@ -50,6 +51,7 @@ pub(crate) async fn report(
     }
 }
 
+/// Returns a problem if the failure of one node would cost etcd its quorum.
 async fn shared_node(
     member: &Member,
     set: &StatefulSetMembers,
@@ -65,7 +67,8 @@ async fn shared_node(
     Ok(placement::check(&members, &member.name, &pods))
 }
 
-/// The remedy names only one Pod, because deleting several at once could lose the quorum.
+/// Returns a problem if a member's volume claim is being deleted. The remedy names only one Pod,
+/// because deleting several at once could lose the quorum.
 async fn deleted_claim(
     member: &Member,
     set: &StatefulSetMembers,
@@ -84,10 +87,12 @@ async fn deleted_claim(
          paused",
         pods.join(" and of ")
     );
-    let copy =
+    // A single member has the only copy, so it must grow to three members before its Pod is
+    // deleted.
+    let copy_first =
         if members.len() == 1 { "keep the Pod, and set etcd.replicas=3 to copy the data; " } else { "" };
     let remedy = format!(
-        "{copy}when all {} members are ready, run `kubectl -n {} delete pod/{first}`, which gives that \
+        "{copy_first}when all {} members are ready, run `kubectl -n {} delete pod/{first}`, which gives that \
          member a new volume",
         members.len().max(3),
         set.api.namespace()

@@ -95,6 +95,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
             () = leading => {}
         }
 
+        // This member no longer leads, so it withdraws what it has reported.
         rollout.reset();
         child.maintenance.borrow_mut().pod_change = None;
         rollout.plan_problem.set(None);
@@ -114,13 +115,19 @@ enum Update {
     Held(String),
 }
 
+/// The wait of the only member for a preflight Job.
+struct PreflightWait {
+    job: String,
+    since: Instant,
+}
+
 struct Rollout<'a> {
     member: &'a Member,
     child: &'a Child,
     set: &'a StatefulSetMembers,
     started: Instant,
     planner: RolloutPlanner,
-    /// When the StatefulSet is read even if it has not changed.
+    /// When the StatefulSet is read even if it has not changed. With `None`, no read is scheduled.
     next_read: Option<Instant>,
     next_peer_check: Instant,
     /// Whether the last round found Pods to update.
@@ -132,8 +139,7 @@ struct Rollout<'a> {
     surplus_status: StatusLine,
     plan_problem: ProblemGuard,
     rejection_problem: ProblemGuard,
-    /// The preflight Job for which the only member waits, and when that wait began.
-    held_since: Option<(String, Instant)>,
+    preflight_wait: Option<PreflightWait>,
     replacement_problem: ProblemGuard,
     update_stall: ProblemGuard,
     surplus_stall: ProblemGuard,
@@ -157,7 +163,7 @@ impl<'a> Rollout<'a> {
             surplus_status: StatusLine::new(&member.status, "surplus", "scale-down"),
             plan_problem: ProblemGuard::new(&member.status, "rolloutPlan"),
             rejection_problem: ProblemGuard::new(&member.status, "template"),
-            held_since: None,
+            preflight_wait: None,
             replacement_problem: ProblemGuard::new(&member.status, "replacement"),
             update_stall: ProblemGuard::new(&member.status, "updateStall"),
             surplus_stall: ProblemGuard::new(&member.status, "surplusStall"),
@@ -168,8 +174,8 @@ impl<'a> Rollout<'a> {
         self.planner = RolloutPlanner::new(self.member.config.etcd.update_settle_time.0);
     }
 
-    /// Called while the member is not known to lead, so that a new leader waits the full settle
-    /// time.
+    /// Forgets the progress, and clears the status. Called while the member is not known to lead, so
+    /// that a new leader waits the full settle time.
     fn reset(&mut self) {
         self.restart_settle_time();
         self.next_read = Some(Instant::now());
@@ -180,6 +186,7 @@ impl<'a> Rollout<'a> {
         self.surplus_stall.stall(None);
     }
 
+    /// The change for which a defragmentation must wait. The text completes "waiting for ...".
     fn change_in_progress(&self) -> Option<&'static str> {
         if self.updating {
             return Some("the members' Pods to be updated");
@@ -194,6 +201,8 @@ impl<'a> Rollout<'a> {
             || self.member.desired.pending_change(&self.child.members.borrow()).is_some()
     }
 
+    /// Whether a peer announces that it leaves. Returns `false` without asking until the next check
+    /// is due.
     async fn peer_is_stopping(&mut self) -> bool {
         if Instant::now() < self.next_peer_check {
             return false;
@@ -202,6 +211,7 @@ impl<'a> Rollout<'a> {
         self.member.peers.states().await.iter().any(|peer| matches!(peer.intent, PeerIntent::Leaves { .. }))
     }
 
+    /// Runs a round, and tells the defragmentation task whether Pods are changing.
     async fn step(&mut self) {
         if let Err(error) = Box::pin(self.round()).await {
             tracing::debug!(%error, "failed to reconcile the StatefulSet");
@@ -210,6 +220,7 @@ impl<'a> Rollout<'a> {
         self.child.maintenance.borrow_mut().pod_change = self.change_in_progress();
     }
 
+    /// Reads the StatefulSet, removes surplus members, and advances the rolling update.
     async fn round(&mut self) -> Result<(), EtcdError> {
         let Self { member, set, .. } = *self;
         let etcd = member.etcd.grpc().await?;
@@ -239,7 +250,8 @@ impl<'a> Rollout<'a> {
             }
         }
 
-        // The next Pod checks the version on the volume, which follows etcd's status with a delay.
+        // Prefer the version on the volume, because the next Pod will check that one. It follows
+        // etcd's status with a delay.
         let stored = member.volume.blocking(VolumeFiles::cluster_version).await.ok().flatten();
         let version = stored.or_else(|| cluster_version(&status));
         let rejection = quota_rejection(&object, member.quota.get(), status.database_bytes)
@@ -275,7 +287,7 @@ impl<'a> Rollout<'a> {
     fn report_update(&mut self, update: Update) {
         self.updating = matches!(update, Update::Running(_) | Update::Failing(_));
         if !matches!(update, Update::Held(_)) {
-            self.held_since = None;
+            self.preflight_wait = None;
             self.replacement_problem.set(None);
         }
 
@@ -291,7 +303,8 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    /// Shows why the surplus members are not removed yet. Another reason counts as progress.
+    /// Shows why the surplus members are not removed yet. `None` clears the status. The scale-down
+    /// counts as stalled only while the reason stays the same.
     fn report_scale_down(&mut self, wait: Option<String>) {
         let wait = wait.unwrap_or_default();
         let is_unchanged = self.surplus_status.is_set() && self.surplus_status.text() == wait;
@@ -327,13 +340,7 @@ impl<'a> Rollout<'a> {
             return Update::Held(status);
         }
 
-        match self.evict(etcd, &target).await {
-            Some(obstacle) if self.eviction_error.is_some() => {
-                Update::Failing(format!("{obstacle}; {status}"))
-            }
-            Some(obstacle) => Update::Running(format!("{status}; {obstacle}")),
-            None => Update::Running(status),
-        }
+        self.evict(etcd, &target, status).await
     }
 
     /// Reads the Pods, and queries the members and the API servers.
@@ -355,7 +362,7 @@ impl<'a> Rollout<'a> {
         let pods = if is_up_to_date { BTreeMap::new() } else { self.set.read_pods(&known).await? };
         let is_volume_deleted = self.is_only_volume_deleted(&pods).await?;
 
-        // Without Pods, nothing is evicted, so nobody needs to be queried.
+        // `pods` is empty if all are up to date. Nothing is evicted then, so nobody is queried.
         let others = if pods.is_empty() { Vec::new() } else { member.desired.others() };
         let api_service = if others.is_empty() {
             None
@@ -431,9 +438,12 @@ impl<'a> Rollout<'a> {
         let name = object.annotations().get(labels::PREFLIGHT_JOB)?.as_str();
         let selector = replacement::selector(object.labels().get(labels::INSTANCE)?);
 
-        self.held_since.take_if(|(job, _)| job != name);
-        let (_, since) = self.held_since.get_or_insert_with(|| (name.to_owned(), Instant::now()));
-        let waited = since.elapsed();
+        // A new template has a new Job, for which the wait starts over.
+        self.preflight_wait.take_if(|wait| wait.job != name);
+        let wait = self
+            .preflight_wait
+            .get_or_insert_with(|| PreflightWait { job: name.to_owned(), since: Instant::now() });
+        let waited = wait.since.elapsed();
         // Most Jobs finish within seconds, so the interval grows with the wait.
         self.next_read = Some(Instant::now() + (waited / 10).min(REJECTION_RETRY_INTERVAL));
 
@@ -448,22 +458,22 @@ impl<'a> Rollout<'a> {
         Some(obstacle.status())
     }
 
-    /// Evicts `target` if this member still leads. Returns the obstacle, if there is one to report.
-    async fn evict(&mut self, etcd: &MemberClient, target: &EvictionTarget) -> Option<String> {
+    /// Evicts `target` if this member still leads. The result has the plan's `status`, and any obstacle.
+    async fn evict(&mut self, etcd: &MemberClient, target: &EvictionTarget, status: String) -> Update {
         let EvictionTarget { name, uid, reason } = target;
         if Instant::now() < self.next_eviction {
-            return self.eviction_error.clone();
+            return self.after_last_eviction(status);
         }
         self.next_eviction = Instant::now() + EVICTION_RETRY_INTERVAL;
         self.eviction_error = None;
 
         if !etcd.confirm_leadership(REQUEST_TIMEOUT).await {
-            return None;
+            return Update::Running(status);
         }
         // A defragmentation may have begun since the plan was made.
         let maintenance = &self.child.maintenance;
         if let Some(name) = &maintenance.borrow().defragmenting {
-            return Some(format!("{name} is being defragmented"));
+            return Update::Running(format!("{status}; {name} is being defragmented"));
         }
 
         maintenance.borrow_mut().evicting = true;
@@ -486,7 +496,15 @@ impl<'a> Rollout<'a> {
             Ok(Evicted::NotNow(message)) => self.eviction_error = Some(format!("eviction denied: {message}")),
             Err(error) => self.eviction_error = Some(format!("eviction failed: {}", error.summary())),
         }
-        self.eviction_error.clone()
+        self.after_last_eviction(status)
+    }
+
+    /// The state of the update, which is failing if the last eviction has failed.
+    fn after_last_eviction(&self, status: String) -> Update {
+        match &self.eviction_error {
+            Some(error) => Update::Failing(format!("{error}; {status}")),
+            None => Update::Running(status),
+        }
     }
 }
 
@@ -529,8 +547,8 @@ fn stalled_update(namespace: &str, status: &str) -> Problem {
     )
 }
 
-/// This is only a notice, because an outage of the management API does not harm a control plane without
-/// changes. The verdict sees whether a rollout waits.
+/// Reports that the leader cannot read the StatefulSet. This is only a notice, because an outage of the
+/// management API does no harm while nothing has to change.
 fn unreadable_set(set: &StatefulSetMembers, reason: &str) -> Problem {
     let problem = Problem::new(
         Reason::Stalled,
@@ -561,8 +579,8 @@ fn member_unreached(server: &str, member: &str) -> Problem {
     )
 }
 
-/// The times are in seconds, and come from two nodes. A clock that is far ahead must not pause a rollout
-/// until this node's clock catches up.
+/// Whether `crash` is within [`CRASH_PAUSE`] of `now`, before or after. The times are in seconds, and
+/// come from two nodes. A clock that is far ahead must not pause a rollout until this one catches up.
 fn is_recent(crash: Option<i64>, now: i64) -> bool {
     crash.is_some_and(|at| at.abs_diff(now) < CRASH_PAUSE.as_secs())
 }
@@ -587,8 +605,8 @@ fn update_blocked(pod: &str) -> Problem {
     )
 }
 
-/// A member whose quota is below the size of its database stops all writes of the cluster. Both numbers
-/// are in bytes.
+/// Returns a problem if the Pod template lowers the quota to the size of the database or below. Such a
+/// member would stop all writes of the cluster. Both numbers are in bytes.
 fn quota_rejection(set: &StatefulSet, running_quota: u64, database: u64) -> Option<Problem> {
     const MEBIBYTE: u64 = 1 << 20;
     let next = template_quota(set)?.0;
@@ -634,7 +652,8 @@ fn update_revision(set: &StatefulSet) -> Option<String> {
     status.update_revision.clone().filter(|revision| !revision.is_empty())
 }
 
-/// Uses the controller's counts, which saves reading the Pods.
+/// Whether exactly the `desired` number of Pods exist, and all are updated. It uses the StatefulSet
+/// controller's counts, which saves reading the Pods.
 fn all_updated(set: &StatefulSet, desired: usize) -> bool {
     let is_desired = |count: i32| usize::try_from(count) == Ok(desired);
     set.status

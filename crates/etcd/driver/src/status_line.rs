@@ -34,7 +34,7 @@ impl Drop for ProblemGuard {
     }
 }
 
-/// Logs each change of the text, and removes the detail when dropped.
+/// One detail in `/statusz`. It logs each change of the text, and removes the detail when dropped.
 pub(crate) struct StatusLine {
     registry: StatusRegistry,
     key: &'static str,
@@ -56,7 +56,7 @@ impl StatusLine {
         }
     }
 
-    /// Logs the first text as a warning.
+    /// Makes the line log a warning when it goes from empty to set. Later changes are only information.
     pub(crate) fn warning(mut self) -> Self {
         self.is_warning = true;
         self

@@ -41,6 +41,7 @@ pub struct EtcdSupervisor {
     tasks: RefCell<JoinSet<()>>,
     /// Whether the next process replaces one that crashed while leaving the cluster.
     restart_to_leave: Cell<bool>,
+    /// Starts the tasks that outlast each etcd process.
     permanent_tasks: Once,
 }
 
@@ -123,7 +124,8 @@ impl EtcdSupervisor {
         version::wait_until_compatible(&self.member, &self.context.events, etcd_version.into(), progress)
             .await;
 
-        // A member that waits for another version could not install restored data.
+        // Restores are accepted only from here on, because a member that still waits for a compatible
+        // version could not install the data.
         self.permanent_tasks.call_once(|| {
             self.serve_restores();
             tokio::task::spawn_local(health::monitor_disk(Rc::clone(&self.member), Rc::clone(&self.child)));
@@ -149,6 +151,7 @@ impl EtcdSupervisor {
         })?
     }
 
+    /// Waits until etcd's ports are free, and returns the arguments for `start`.
     async fn wait_for_ports(
         &self,
         start: Start,
@@ -169,6 +172,7 @@ impl EtcdSupervisor {
 
         let volume = &self.member.volume;
         let is_on_root_mount = volume.blocking(|volume| Ok(base_fs::is_on_root_mount(&volume.root))).await;
+        // A check that fails does not block the start.
         if !matches!(is_on_root_mount, Ok(true)) {
             return Ok(());
         }
@@ -183,25 +187,27 @@ impl EtcdSupervisor {
     /// Locks the volume again for each process. Wiping the volume also deletes the lock file, which
     /// `recover` uses to detect a running supervisor.
     async fn lock_volume(&self, progress: &dyn Progress) {
-        let is_first = self.volume_lock.take().is_none();
+        // This releases the lock of the previous process.
+        let is_first_process = self.volume_lock.take().is_none();
         let foreign_data = ProblemGuard::new(&self.member.status, "foreignData");
-        let report = |problem| {
+        let report_foreign_data = |problem| {
             foreign_data.set(Some(problem));
             // Peers must neither bootstrap a cluster, nor count this volume as lost in a recovery.
             self.member.peer_status.update(|status| status.has_data = Some(true));
         };
-        let lock = acquire_lock(&self.member.volume, progress, &report).await;
+        let lock = acquire_lock(&self.member.volume, progress, &report_foreign_data).await;
         self.volume_lock.replace(Some(lock));
 
         if let Err(error) = self.member.volume.blocking(VolumeFiles::create_flush_probe).await {
             tracing::warn!(error = base_telemetry::error_chain(&error), "cannot measure the disk");
         }
-        if is_first {
+        if is_first_process {
             self.member.load_crashes().await;
         }
     }
 
-    /// The task lasts as long as the supervisor, because a member without data runs no etcd.
+    /// Starts the task that serves `pilothouse restore`. It lasts as long as the supervisor, because a
+    /// member without data runs no etcd.
     fn serve_restores(&self) {
         match channel::listen(self.context.paths.runtime_directory()) {
             Ok(listener) => {
@@ -231,8 +237,10 @@ impl EtcdSupervisor {
 }
 
 async fn monitor_memory(member: Rc<Member>) {
-    let largest = async || member.etcd.grpc().await.ok()?.largest_resources().await.ok().flatten();
-    Box::pin(memory::monitor(member.status.clone(), async || member.etcd.metrics().await, largest)).await;
+    // These only add a hint to the status, so an error counts as no result.
+    let largest_resources = async || member.etcd.grpc().await.ok()?.largest_resources().await.ok().flatten();
+    Box::pin(memory::monitor(member.status.clone(), async || member.etcd.metrics().await, largest_resources))
+        .await;
 }
 
 impl Supervised for EtcdSupervisor {
@@ -263,12 +271,12 @@ impl Supervised for EtcdSupervisor {
             self.tasks.borrow_mut().spawn_local(handover.run(Rc::clone(&self.member), self.child()));
         }
 
-        // A stopping etcd would wait for the read.
+        // Cancel the open health probe, because a stopping etcd waits for open calls.
         drop(self.child().probe.take());
     }
 
-    /// Resolves only if a recovery has abandoned the cluster. etcd would then wait up to 14 s for
-    /// its clients and for another leader, while the API is down.
+    /// Resolves only if a recovery has abandoned the cluster. In a graceful shutdown, etcd would then
+    /// wait up to 14 s for its clients and for another leader, while the API is down.
     async fn shutdown_is_futile(&self) -> String {
         if !self.child().abandoned.get() {
             std::future::pending::<()>().await;
@@ -312,6 +320,7 @@ impl Supervised for EtcdSupervisor {
             it.defragmenting = false;
         });
         member.status.problem(health::ACCESS_CHECK, None);
+        // An empty text removes the detail.
         for key in ["clusterId", "memberId", "learner", "members"] {
             member.status.detail(key, "");
         }

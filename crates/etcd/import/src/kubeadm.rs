@@ -31,7 +31,7 @@ const HANDLED: [&str; 15] = [
     "proxy.",
 ];
 /// The fields of a `KubeProxyConfiguration` in which zero or `false` differs from an absent value.
-const PROXY_POINTERS: [&str; 8] = [
+const PROXY_FIELDS_WITH_MEANINGFUL_ZERO: [&str; 8] = [
     "conntrack.maxPerCore",
     "conntrack.min",
     "conntrack.tcpCloseWaitTimeout",
@@ -51,8 +51,15 @@ const NEED_A_FILE: [(&str, &str); 4] = [
 /// Flags whose values start with a slash, but name no file.
 const NOT_FILES: [&str; 2] = ["authorization-always-allow-paths", "etcd-prefix"];
 
-/// Returns the settings, and the Kubernetes version if it is known.
-pub(crate) fn settings(maps: &ConfigMaps) -> (Vec<Setting>, Option<String>) {
+/// What kubeadm's ConfigMaps say about the old cluster.
+pub(crate) struct OldCluster {
+    pub(crate) settings: Vec<Setting>,
+    /// The Kubernetes version without its `v`, if it is known.
+    pub(crate) version: Option<String>,
+}
+
+/// Reads the ConfigMaps of kubeadm, the kubelet and kube-proxy.
+pub(crate) fn read(maps: &ConfigMaps) -> OldCluster {
     let mut found = Vec::new();
     let cluster = read_document(maps, "kubeadm-config", "ClusterConfiguration", &mut found);
     let kubelet = read_document(maps, "kubelet-config", "kubelet", &mut found);
@@ -76,7 +83,7 @@ pub(crate) fn settings(maps: &ConfigMaps) -> (Vec<Setting>, Option<String>) {
     found.extend(proxy_settings(&proxy, &cluster));
 
     let version = text(&cluster["kubernetesVersion"]).strip_prefix('v').map(str::to_owned);
-    (found, version)
+    OldCluster { settings: found, version }
 }
 
 /// Parses the YAML mapping under `key` in the ConfigMap `name`. If there is none, adds a lost setting
@@ -274,9 +281,15 @@ fn kubelet_settings(kubelet: &Value, cluster: &Value) -> Vec<Setting> {
         "staticPodPath": "/etc/kubernetes/manifests",
     });
 
-    let is_unset = |path: &[String], old: &Value| old == "0s" && path[0] != "evictionSoftGracePeriod";
-    let fields = changed_fields(kubelet, &defaults).into_iter().filter(|(path, old)| !is_unset(path, old));
+    let fields =
+        changed_fields(kubelet, &defaults).into_iter().filter(|(path, old)| !is_unset_duration(path, old));
     fields.map(|(path, old)| Setting::field("nodes.kubeletConfiguration", &path, old)).collect()
+}
+
+/// Whether a field of the kubelet is a duration that was never set, which Go writes as `0s`. The map
+/// `evictionSoftGracePeriod` has only the entries that were set.
+fn is_unset_duration(path: &[String], value: &Value) -> bool {
+    value == "0s" && path[0] != "evictionSoftGracePeriod"
 }
 
 fn proxy_settings(proxy: &Value, cluster: &Value) -> Vec<Setting> {
@@ -288,10 +301,11 @@ fn proxy_settings(proxy: &Value, cluster: &Value) -> Vec<Setting> {
         "mode": "iptables",
     });
 
+    // Most fields that were never set are stored with Go's zero value.
     let zeros = [json!(0), json!(false), json!(""), json!("0s")];
     let mut found = Vec::new();
     for (path, old) in changed_fields(proxy, &defaults) {
-        let zero_counts = PROXY_POINTERS.iter().any(|it| path.join(".").contains(it));
+        let zero_counts = PROXY_FIELDS_WITH_MEANINGFUL_ZERO.iter().any(|it| path.join(".").contains(it));
         if zero_counts || !zeros.contains(&old) {
             found.push(Setting::field("addons.kubeProxy.configuration", &path, old));
         }
@@ -304,7 +318,7 @@ fn logging_defaults() -> Value {
     json!({"flushFrequency": 0, "verbosity": 0, "options": {"json": buffer, "text": buffer}})
 }
 
-/// The tenth address of the first subnet.
+/// kubeadm's address for the cluster DNS, which is the tenth of the first Service subnet.
 fn dns_address(subnets: &str) -> Option<IpAddr> {
     Some(match subnets.split('/').next()?.parse().ok()? {
         IpAddr::V4(first) => IpAddr::V4(first.to_bits().checked_add(10)?.into()),

@@ -29,7 +29,7 @@ pub enum InputError {
 /// Comments name the settings that the values do not keep.
 pub fn values_file(list: &str) -> Result<String, InputError> {
     let maps = parse_config_maps(list)?;
-    let (mut settings, version) = kubeadm::settings(&maps);
+    let kubeadm::OldCluster { mut settings, version } = kubeadm::read(&maps);
     set_aside_rejected(&mut settings);
     let mut values = keeping_values(&settings);
 
@@ -41,6 +41,7 @@ pub fn values_file(list: &str) -> Result<String, InputError> {
     }
 
     values["import"] = json!({"secretName": "kubeadm-pki", "awaitSnapshot": true});
+    // The old cluster's own add-ons are in the snapshot, and keep running.
     for addon in ["coreDNS", "kubeProxy"] {
         values["addons"][addon]["enabled"] = false.into();
     }
@@ -55,7 +56,7 @@ pub fn values_file(list: &str) -> Result<String, InputError> {
         }
     }
 
-    // JSON is valid YAML.
+    // If the conversion fails, print JSON, which is valid YAML too.
     lines.push(serde_saphyr::to_string(&values).unwrap_or_else(|_| values.to_string()));
     Ok(lines.join("\n"))
 }
@@ -85,6 +86,7 @@ fn parse_config_maps(list: &str) -> Result<ConfigMaps, InputError> {
 fn set_aside_rejected(settings: &mut [Setting]) {
     let Err(error) = validate(settings) else { return };
 
+    // First set all settings aside. The loop admits them again one by one.
     let mut pending: Vec<_> = (0..settings.len()).filter(|it| settings[*it].obstacle.is_none()).collect();
     for &index in &pending {
         settings[index].obstacle = Some(error.to_string());

@@ -22,14 +22,16 @@ pub(crate) enum Kind {
     Field,
     /// The list must contain the setting.
     Item,
-    /// The list must have a flag of this name. Flag values can be private, so etcd does not get them.
+    /// The list must have a flag of this name. The values are not compared: they can be private, so
+    /// etcd's supervisor, which checks the snapshot, does not get them.
     Flag,
     /// No value corresponds to the setting.
     Lost,
 }
 
 impl Setting {
-    /// `parent` has dots between its parts. The parts of `rest` may contain dots.
+    /// A setting at the path `parent`, followed by the keys in `rest`. `parent` is split at its dots,
+    /// but the keys in `rest` may contain dots.
     pub(crate) fn field(parent: &str, rest: &[String], old: Value) -> Self {
         let path: Vec<_> = parent.split('.').map(str::to_owned).chain(rest.iter().cloned()).collect();
         Self { name: printable(&path.join(".")), path, old, kind: Kind::Field, obstacle: None }
@@ -44,6 +46,7 @@ impl Setting {
         Self { name, kind: Kind::Flag, obstacle, ..Self::item(list, &format!("--{flag}={value}")) }
     }
 
+    /// A setting that no value can keep. `old` is null if the old value is unknown.
     pub(crate) fn lost(name: &str, old: Value, obstacle: &str) -> Self {
         Self { kind: Kind::Lost, obstacle: Some(obstacle.to_owned()), ..Self::field(name, &[], old) }
     }
@@ -93,7 +96,7 @@ fn flag_name(argument: &Value) -> &str {
 
 /// Returns the chart values that keep all settings without an obstacle.
 pub(crate) fn keeping_values(settings: &[Setting]) -> Value {
-    // The default Pod subnet could conflict with the old Service subnets.
+    // Start without Pod subnets, because the chart's default could overlap the old Service subnets.
     let mut values = json!({"network": {"podSubnets": []}});
     for setting in settings.iter().filter(|it| it.obstacle.is_none()) {
         // No path is a prefix of another, so each level is an object or missing.
@@ -107,10 +110,12 @@ pub(crate) fn keeping_values(settings: &[Setting]) -> Value {
     values
 }
 
+/// The items of a list. Any other value has none.
 pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
+/// The text of a string. It is empty for any other value.
 pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

@@ -75,7 +75,7 @@ pub fn check_snapshot(
 ) -> Result<Vec<String>, Rejection> {
     let maps = decode_all(stored)?;
     let unknown_authority = check_authority(&maps, bundle)?;
-    let (mut settings, _version) = kubeadm::settings(&maps);
+    let mut settings = kubeadm::read(&maps).settings;
     settings.extend(unknown_authority);
 
     let mut accepted = vec![SERVING_CERTIFICATES.to_owned()];
@@ -121,7 +121,8 @@ fn check_authority(maps: &ConfigMaps, bundle: &[u8]) -> Result<Option<Setting>, 
         return Ok(Some(Setting::lost(name, Value::Null, "is unreadable, so compare the CA yourself")));
     };
 
-    // A renewed CA has another certificate, but the same key.
+    // Compare keys, because a renewed CA has another certificate, but the same key. An invalid bundle
+    // has no keys, so it is rejected.
     let imported = bundle_public_keys(bundle).unwrap_or_default();
     let trusted = bundle_public_keys(pem.as_bytes()).unwrap_or_default();
     if !imported.iter().any(|own| trusted.contains(own)) {
@@ -148,8 +149,9 @@ fn remedy(settings: &[Setting]) -> String {
 /// Describes each setting of a stored `kubeadm-config` that has another value in `values`. Settings that
 /// `values` lacks are skipped.
 pub fn changed_settings(stored: &[u8], values: &Value) -> Vec<String> {
+    // A ConfigMap that cannot be decoded counts as missing.
     let maps = decode(stored).map(|data| ("kubeadm-config".to_owned(), data)).into_iter().collect();
-    let (settings, _version) = kubeadm::settings(&maps);
+    let settings = kubeadm::read(&maps).settings;
 
     let mut changes = Vec::new();
     for setting in &settings {

@@ -36,8 +36,9 @@ pub(crate) const NEAR_QUOTA_PERCENT: u64 = 80;
 pub(crate) const NEAR_QUOTA_FREE_PERCENT: u64 = 10;
 /// A database of at least this share of the quota would soon raise NOSPACE again.
 pub(crate) const STILL_FULL_PERCENT: u64 = 90;
-/// With this much data in use, a defragmentation blocks the member's clients about as long as a
-/// restart of the leader pauses writes (0.7 s, `docs/design/etcd.md#planned-stops`).
+/// From this much data in use, a member with clients is restarted first. Its defragmentation would
+/// block them about as long as a restart of the leader pauses writes (0.7 s,
+/// `docs/design/etcd.md#planned-stops`).
 const RESTART_FIRST_BYTES: u64 = 100 * MIB;
 /// With fewer members, a restart would break the quorum.
 const MIN_MEMBERS_TO_RESTART: usize = 3;
@@ -167,6 +168,7 @@ struct StablePeriod {
 #[derive(Debug, Clone, Copy)]
 struct Compacted {
     at: Duration,
+    /// The revision of the last compaction that has succeeded, or 0 if all have failed.
     revision: i64,
 }
 
@@ -227,7 +229,8 @@ impl Defragmenter {
 
     /// Whether a member with this database should report its [`MemberCapacity`].
     pub fn capacity_matters(&self, database: DatabaseSpace) -> bool {
-        nospace_reason(database).or_else(|| policy_reason(self.policy?, database)).is_some()
+        nospace_reason(database).is_some()
+            || self.policy.is_some_and(|policy| policy_reason(policy, database).is_some())
     }
 
     /// Whether the backup must cancel and postpone its snapshots, because writes wait for a
@@ -432,6 +435,7 @@ impl Defragmenter {
     /// Returns the [`LastRun::streak`] of a run that ends now.
     fn streak(&self, run: Run, now: Duration) -> u32 {
         let Some(last) = self.last.get(&run.member) else { return 0 };
+        // Moving the clients was only the first half of this run, so this is no repetition.
         if last.moved_clients {
             return 0;
         }
@@ -440,6 +444,7 @@ impl Defragmenter {
         if follows_closely { last.streak.saturating_add(1) } else { 0 }
     }
 
+    /// Returns a plan without an action, and restarts the stable period.
     fn wait(&mut self, status: Option<String>) -> DefragmentationPlan {
         self.stable = None;
         DefragmentationPlan { status, action: DefragmentationAction::Nothing }
@@ -547,7 +552,8 @@ enum Rank {
 
 /// Returns the member that goes next, among those that are `due` and have no obstacle.
 fn choose_next<'a>(view: &SpaceView, due: &[Candidate<'a>], may_restart: bool) -> Option<Candidate<'a>> {
-    // Followers report a little later than the leader, which must not go first for that reason.
+    // Followers report their capacity a little later than the leader. Until then they have an
+    // obstacle, and the leader would go first although it should go last.
     let leader_waits = !view.writes_stopped && due.iter().any(|it| it.member.capacity.is_none());
 
     due.iter()
@@ -678,7 +684,8 @@ fn policy_reason(policy: DefragmentationPolicy, database: DatabaseSpace) -> Opti
     is_fragmented.then_some(DefragmentationReason::Fragmented)
 }
 
-/// Decides during a NOSPACE alarm.
+/// Why a database needs defragmentation during a NOSPACE alarm. `None` if its file is well below the
+/// quota, or the quota is unknown.
 fn nospace_reason(database: DatabaseSpace) -> Option<DefragmentationReason> {
     let full = |bytes| database.quota_bytes.is_some_and(|quota| reaches(bytes, quota, STILL_FULL_PERCENT));
     match (full(database.file_bytes), full(database.used_bytes)) {

@@ -44,10 +44,13 @@ impl DiskMonitor {
         self.flushes.rotate_right(1);
         self.flushes[0] = took;
 
-        if self.state == DiskState::Healthy || self.median().max(took) < SLOW_FLUSH {
+        let is_recovering = took < SLOW_FLUSH && self.median() < SLOW_FLUSH;
+        if self.state == DiskState::Healthy || is_recovering {
             self.healthy_until = now;
         }
 
+        // The two thresholds differ, so that a disk near the limit does not keep changing its
+        // state.
         let is_slow = if self.state == DiskState::Healthy {
             self.flushes[..SLOW_SAMPLES].iter().all(|it| *it >= SLOW_FLUSH)
         } else {
@@ -61,8 +64,9 @@ impl DiskMonitor {
         self.state = DiskState::Hung;
     }
 
-    /// Whether the disk has been slow for so long that a handover is cheaper than waiting. With a hung
-    /// disk, etcd can neither transfer nor stop, and the others hold an election at once.
+    /// Whether the disk has been slow for so long that a handover is cheaper than waiting. This is
+    /// false for a hung disk: etcd can then neither transfer its leadership nor stop, and the other
+    /// members hold an election at once.
     pub fn is_worth_leaving(&self, now: Duration) -> bool {
         self.state == DiskState::Slow
             && self.flush_time() >= SLOW_FLUSH
@@ -74,8 +78,9 @@ impl DiskMonitor {
         self.state
     }
 
-    /// The flush time by which members are compared. It is the median, unless the latest flush casts
-    /// doubt on the state. Disks that slow down or recover together thus never appear far apart.
+    /// The flush time by which members are compared. It is the median, unless the latest flush of a
+    /// healthy disk is slower, or that of a slow disk is faster. The median lags behind, so disks that
+    /// slow down or recover together would otherwise appear far apart.
     pub fn flush_time(&self) -> Duration {
         match self.state {
             DiskState::Healthy => self.median().max(self.flushes[0]),
@@ -99,7 +104,7 @@ impl DiskMonitor {
         self.flushes.into_iter().max().unwrap_or_default()
     }
 
-    /// The time until the next measurement. A slow disk has no I/O to spare.
+    /// The time until the next measurement. It is longer for a slow disk, which has no I/O to spare.
     pub fn interval(&self) -> Duration {
         let is_still_slow = self.state != DiskState::Healthy && self.flushes[0] >= SLOW_FLUSH;
         if is_still_slow { 2 * INTERVAL } else { INTERVAL }

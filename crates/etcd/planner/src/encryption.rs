@@ -122,7 +122,8 @@ impl DecryptionKeys<'_> {
                 && key.kms_key_id(ciphertext).is_some_and(|id| kms_encrypts_with(id.as_bytes()));
             !is_current
         } else {
-            self.contain(&key) && self.secretbox.first() != Some(&key.name)
+            let is_current = self.secretbox.first() == Some(&key.name);
+            self.contain(&key) && !is_current
         };
         is_retiring.then_some(key)
     }
@@ -131,11 +132,12 @@ impl DecryptionKeys<'_> {
 /// Returns how many objects a re-encryption may write before it checks the size of etcd's file again
 /// (`docs/design/keys.md#room-for-re-encryption`).
 pub fn rewritable_objects(file_bytes: u64, quota_bytes: u64) -> u32 {
-    /// etcd's default limit of 1.5 MiB, plus room for the pages of its index.
+    /// The most that one object adds: etcd's default limit of 1.5 MiB, plus the pages of its index.
     const OBJECT_BYTES: u64 = 2 << 20;
-    /// Above the share at which the leader defragments, so that a pause can end automatically.
+    /// Re-encryption pauses at this share of the quota. etcd's leader defragments at a lower share, so
+    /// the pause can end automatically.
     const PAUSE_PERCENT: u64 = 85;
-    /// The rest of the quota stays free for other clients.
+    /// Re-encryption never fills more of the quota. The rest stays free for other clients.
     const LIMIT_PERCENT: u64 = 95;
 
     let percent = quota_bytes / 100;

@@ -138,7 +138,7 @@ impl MemberHealth {
             self.too_few_replicas = None;
         }
 
-        // An etcd that has never served answers nothing until it has a quorum.
+        // An etcd that has never served is not hung, because it answers nothing until it has a quorum.
         let is_hung = self.reads.why_unresponsive().is_some()
             && self.last_served().is_some()
             && self.blocked_by(now).is_none();
@@ -206,7 +206,8 @@ impl MemberHealth {
     }
 
     /// Whether the diagnosis must read etcd's metrics. They show a defragmentation that waits for the
-    /// disk. The request would slow down an etcd that `is_busy`.
+    /// disk. They are skipped if the silence is already explained, or if etcd `is_busy`, because the
+    /// request would slow it down.
     pub fn needs_metrics(&self, is_busy: bool, now: Duration) -> bool {
         !(is_busy || self.lacks_quorum(now) || self.defrag_file.is_active(now))
     }
@@ -236,8 +237,8 @@ impl MemberHealth {
         if self.is_defragmenting(now) {
             return Some("it is being defragmented and will serve again afterwards");
         }
-        self.recent_diagnosis(now)?;
-        self.loads_database.then_some("it is loading a new database and will serve again afterwards")
+        let is_loading = self.loads_database && self.recent_diagnosis(now).is_some();
+        is_loading.then_some("it is loading a new database and will serve again afterwards")
     }
 
     /// Liveness fails only while the peers have a quorum without this member, since peers that serve may
@@ -248,13 +249,13 @@ impl MemberHealth {
     /// would never be restarted.
     fn liveness(&self, now: Duration) -> Result<(), String> {
         let Some(found) = self.recent_diagnosis(now) else { return Ok(()) };
-        let answers = |context: &str| {
+        let fail_if_unresponsive = |context: &str| {
             self.reads.why_unresponsive().map_or(Ok(()), |why| Err(format!("{why}, {context}")))
         };
 
         let is_long_hang = self.hung_since.is_some_and(|since| now >= since + HUNG_WITHOUT_QUORUM_AFTER);
         if is_long_hang && found.peers_serving == 0 && !self.data_deleted {
-            answers("and no other member serves")
+            fail_if_unresponsive("and no other member serves")
         } else if !has_quorum(found.peers_serving, found.voters) {
             Ok(())
         } else if self.data_deleted && !found.peer_is_replaced_first {
@@ -262,7 +263,7 @@ impl MemberHealth {
         } else if found.receiving_data || self.blocked_by(now).is_some() {
             Ok(())
         } else {
-            answers("while its peers have quorum")
+            fail_if_unresponsive("while its peers have quorum")
         }
     }
 }

@@ -44,6 +44,7 @@ impl Successor {
         Drawbacks {
             disk_slow: self.disk_slow,
             in_cooldown: self.in_cooldown,
+            // A disk without a measurement ranks behind those that are known to be fast.
             flush_time: self.flush_time.unwrap_or(SLOW_FLUSH),
         }
     }
@@ -89,10 +90,16 @@ pub enum Handover {
 /// Remembers a member's transfers. It must outlive restarts of etcd.
 #[derive(Debug, Clone, Default)]
 pub struct HandoverPlanner {
-    /// The time of the last transfer, and how often the periods have doubled.
-    last: Option<(Duration, u32)>,
-    /// Whether the clients have stayed since that transfer.
-    has_clients: bool,
+    last: Option<LastHandover>,
+    /// Whether the member has transferred its leadership, but not yet restarted to move its clients.
+    owes_restart: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LastHandover {
+    at: Duration,
+    /// How often [`RETRY_AFTER`] and [`COOLDOWN`] have doubled.
+    doublings: u32,
 }
 
 impl HandoverPlanner {
@@ -102,7 +109,8 @@ impl HandoverPlanner {
             return None;
         }
 
-        // A write waits for a quorum of disks, whichever member leads.
+        // A write waits for a quorum of disks, whichever member leads. So a handover only helps if the
+        // faster members are a quorum.
         let own = view.disk.flush_time();
         let faster: Vec<Successor> =
             view.candidates.iter().copied().filter(|it| it.is_much_faster_than(own)).collect();
@@ -112,22 +120,25 @@ impl HandoverPlanner {
 
         // API servers stay connected to a former leader until it restarts.
         if !view.leads {
-            if now.saturating_sub(view.last_led?) < RESTART_AFTER {
+            // An etcd that has never led has no such connections to move.
+            let last_led = view.last_led?;
+            if now.saturating_sub(last_led) < RESTART_AFTER {
                 return None;
             }
-            if std::mem::take(&mut self.has_clients) {
+            if std::mem::take(&mut self.owes_restart) {
                 return Some(Handover::Restart);
             }
         }
 
-        // A restart after a lost election backs off like a transfer, or the members could restart in turn.
+        // A former leader gets here if it has lost an election, or if its restart was postponed. It
+        // restarts with the same backoff as a transfer, or the members could restart in turn.
         let successor = choose_successor(&faster)?;
         if successor.in_cooldown || self.is_within(RETRY_AFTER, now) {
             return None;
         }
 
         self.record_handover(now);
-        self.has_clients = view.leads;
+        self.owes_restart = view.leads;
         Some(if view.leads { Handover::Transfer(successor.id) } else { Handover::Restart })
     }
 
@@ -138,15 +149,14 @@ impl HandoverPlanner {
 
     fn record_handover(&mut self, now: Duration) {
         let doublings = match self.last {
-            Some((at, doublings)) if now.saturating_sub(at) < FORGET_AFTER => {
-                MAX_DOUBLINGS.min(doublings + 1)
-            }
+            Some(last) if now.saturating_sub(last.at) < FORGET_AFTER => MAX_DOUBLINGS.min(last.doublings + 1),
             _ => 0,
         };
-        self.last = Some((now, doublings));
+        self.last = Some(LastHandover { at: now, doublings });
     }
 
+    /// Whether the last handover was less than `period` ago, with the doublings applied to `period`.
     fn is_within(&self, period: Duration, now: Duration) -> bool {
-        self.last.is_some_and(|(at, doublings)| now.saturating_sub(at) < period * 2_u32.pow(doublings))
+        self.last.is_some_and(|last| now.saturating_sub(last.at) < period * 2_u32.pow(last.doublings))
     }
 }

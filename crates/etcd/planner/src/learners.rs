@@ -48,21 +48,24 @@ struct Progress {
     applied: u64,
     received_bytes: u64,
     started: bool,
-    at: Duration,
+    /// When the learner last advanced, or was first seen.
+    advanced_at: Duration,
 }
 
 impl Progress {
     /// Takes the next report of a learner. A value is `None` if it was not reported.
     fn observe(&mut self, applied: Option<u64>, received_bytes: Option<u64>, started: bool, now: Duration) {
+        // A missing value never counts as progress.
         let applied = applied.unwrap_or(0);
         let received_bytes = received_bytes.unwrap_or(self.received_bytes);
 
         let has_advanced =
             applied > self.applied || received_bytes > self.received_bytes || (started && !self.started);
         if has_advanced {
-            *self = Self { applied, received_bytes, started, at: now };
+            *self = Self { applied, received_bytes, started, advanced_at: now };
         } else {
-            // Keep the previous value, not the maximum: an interrupted transfer restarts at 0.
+            // Store even a lower value. An interrupted transfer restarts at 0, and the next attempt
+            // must count as progress.
             self.received_bytes = received_bytes;
         }
     }
@@ -86,13 +89,14 @@ impl LearnerMonitor {
         for learner in learners {
             let applied = view.applied.get(&learner.id).copied();
             let received_bytes = view.received_bytes.get(&learner.id).copied();
-            let no_progress = Progress { applied: 0, received_bytes: 0, started: false, at: now };
+            let no_progress = Progress { applied: 0, received_bytes: 0, started: false, advanced_at: now };
             let progress = self.learners.entry(learner.id).or_insert(no_progress);
             progress.observe(applied, received_bytes, learner.started, now);
 
-            if now.saturating_sub(progress.at) >= LEARNER_STALL_TIMEOUT {
+            let responds = applied.is_some();
+            if now.saturating_sub(progress.advanced_at) >= LEARNER_STALL_TIMEOUT {
                 actions.push(LearnerAction::RemoveStalled(learner.id));
-            } else if learner.started && applied.is_some() {
+            } else if learner.started && responds {
                 actions.push(LearnerAction::Promote(learner.id));
             }
         }

@@ -53,15 +53,19 @@ pub struct VolumePolicy {
 /// The evidence about one member. Times are measured from any fixed point.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct VolumeEvidence {
+    /// Whether the Pod's Node was deleted, and the member has not been scheduled since.
     node_was_deleted: bool,
     has_conflict: bool,
+    /// Whether the scheduler's message suggests that the volume's node is only cordoned.
     may_be_cordoned: bool,
+    /// Since when the evidence has shown, without interruption, that no node can reach the volume.
     lost_since: Option<Duration>,
 }
 
 impl VolumeEvidence {
     /// Takes the next state of the member's Pod.
     pub fn observe(&mut self, placement: Placement<'_>, now: Duration) {
+        // Only an unschedulable Pod has a message. Every other state therefore clears the conflict.
         let mut message = "";
         match placement {
             Placement::Scheduled => self.node_was_deleted = false,
@@ -74,7 +78,11 @@ impl VolumeEvidence {
         self.may_be_cordoned = waits_for_cordoned_node(message);
 
         let is_lost = self.has_conflict && (self.node_was_deleted || all_nodes_conflict(message));
-        self.lost_since = is_lost.then(|| self.lost_since.unwrap_or(now));
+        if !is_lost {
+            self.lost_since = None;
+        } else if self.lost_since.is_none() {
+            self.lost_since = Some(now);
+        }
     }
 
     /// Returns whether the volume keeps the Pod off at least one node.
@@ -82,7 +90,8 @@ impl VolumeEvidence {
         self.has_conflict
     }
 
-    /// `serving` counts the other voters that answer a linearizable read.
+    /// Decides what to do with the volume. `serving` counts the other voters that answer a
+    /// linearizable read.
     pub fn verdict(
         &self,
         serving: usize,

@@ -7,15 +7,16 @@ use crate::{Data, LocalState, PeerState, ShutdownDecision, Step, plan_shutdown};
 /// How long a leader checks whether its followers are being stopped too, before it stops and
 /// thereby transfers leadership to one of them.
 const LEADER_RECHECK_PERIOD: Duration = Duration::from_millis(250);
-/// How long a leader waits for its followers when all members stop. Stopping last saves a leader
-/// 7 s. Followers without clients stop within 1 s.
+/// How long a leader waits for its followers when all members stop. A leader that stops before them
+/// spends 7 s trying to transfer its leadership. Followers without clients stop within 1 s.
 const FOLLOWERS_FIRST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether `step` must wait while the disk is full. `crashed` is whether etcd has crashed since it
 /// last served.
 ///
-/// An etcd that has data and has not crashed may run for a long time in the space that it already
-/// has. A member that could not start must not change the cluster.
+/// An etcd that has data and has not crashed starts anyway, because it may run for a long time in the
+/// space that it already has. The steps of a rejoin wait, so that a member does not change the member
+/// list and then fail to start.
 pub fn needs_disk_space(step: &Step, data: Data, crashed: bool) -> bool {
     match step {
         Step::StartNew | Step::StartExisting | Step::StartJoining(_) => crashed || data != Data::Present,

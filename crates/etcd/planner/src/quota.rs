@@ -36,22 +36,24 @@ pub enum QuotaRestart {
 /// Plans that restart. Create a new planner for each alarm.
 #[derive(Debug, Default)]
 pub struct QuotaPlanner {
+    /// Since when a restart has been due, but would have broken the quorum.
     blocked_since: Option<Duration>,
 }
 
 impl QuotaPlanner {
     /// Returns the restart that is due. `now` is the time on any monotonic clock.
     pub fn plan(&mut self, view: &QuotaView, now: Duration) -> Option<QuotaRestart> {
-        let since = self.blocked_since.take().unwrap_or(now);
         if view.desired <= view.running || view.data_deleted {
+            self.blocked_since = None;
             return None;
         }
         if check_restart(view.local, &view.peers).is_ok() {
+            self.blocked_since = None;
             return Some(QuotaRestart::Planned);
         }
 
-        self.blocked_since = Some(since);
-        // No member can join during the alarm, so one or two voters would wait in vain.
+        let since = *self.blocked_since.get_or_insert(now);
+        // One or two voters cannot spare a member, and no further member can join during the alarm.
         let waits_in_vain = tolerated_losses(view.local.voters) == 0;
         let has_timed_out = now.saturating_sub(since) >= QUORUM_TIMEOUT;
         (waits_in_vain || has_timed_out).then_some(QuotaRestart::InterruptsQuorum)

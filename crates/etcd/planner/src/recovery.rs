@@ -106,6 +106,7 @@ impl RecoveryView {
 }
 
 impl OtherMember {
+    /// Whether the member is known to have data: its supervisor says so, or its etcd responds.
     fn has_data(&self) -> bool {
         self.report == PeerVolume::Data || self.etcd_answers
     }

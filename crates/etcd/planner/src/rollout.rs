@@ -84,8 +84,9 @@ pub struct RolloutPlan {
 /// stops it. This is longer than a rollout takes, so it outlasts the time that the member ran before its crash.
 pub const CRASH_PAUSE: Duration = Duration::from_secs(120);
 
-/// The shortest time between two evictions without address hints. Many clusters cache DNS for 30 s, and this
-/// time passes twice before the quorum needs a connection between two new Pods.
+/// The shortest time between two evictions if the members find each other through DNS alone. It passes
+/// twice before the quorum needs a connection between two new Pods, which covers the common DNS cache
+/// of 30 s.
 const DNS_WAIT: Duration = Duration::from_secs(15);
 
 /// How long an API server may take to reach a new member. Without address hints, it waits for a DNS cache.
@@ -120,9 +121,15 @@ pub enum EvictionReason {
 pub struct RolloutPlanner {
     settle: Duration,
     chosen: Option<Chosen>,
-    /// The target revision, and since when all members have been healthy, apart from outdated ones
-    /// that crash.
-    stable: Option<(String, Duration)>,
+    stable: Option<Stable>,
+}
+
+/// A period in which all members have been healthy, apart from outdated ones that crash.
+#[derive(Debug)]
+struct Stable {
+    /// The target revision. A new one starts a new period.
+    revision: String,
+    since: Duration,
 }
 
 /// The Pod that has been the right choice for `revision` without interruption.
@@ -139,7 +146,7 @@ enum Choice<'a> {
     Nothing,
     /// `next` must wait.
     Wait { next: &'a RolloutMember, waiting_for: String },
-    /// `next` is a good member, and stays because the updated member `crashed` may crash again.
+    /// `next` works, and stays because the updated member `crashed` may crash again.
     Paused { next: &'a RolloutMember, crashed: &'a RolloutMember },
     /// Evicting this member would delete the only copy of the data.
     Blocked(&'a RolloutMember),
@@ -207,7 +214,8 @@ impl RolloutPlanner {
 
         let wait = if view.relies_on_dns { self.settle.max(DNS_WAIT) } else { self.settle };
 
-        // Each crash of an outdated member changes the choice. That must not hold up a revert.
+        // Each crash of an outdated member changes the choice and restarts `chosen_for`. That must not
+        // hold up a revert, so for a crashing target it is enough that the cluster has been stable.
         let is_crashing = view.members.iter().any(|it| it.name == target.name && it.crashed_recently);
         let is_settled = target.reason == EvictionReason::OnlyMember
             || chosen_for >= wait
@@ -222,13 +230,13 @@ impl RolloutPlanner {
             view.members.iter().all(|it| it.is_healthy() || it.is_outdated_and_crashing(revision));
         if !is_stable {
             self.stable = None;
-        } else if self.stable.as_ref().is_none_or(|(known, _)| known != revision) {
-            self.stable = Some((revision.to_owned(), now));
+        } else if self.stable.as_ref().is_none_or(|stable| stable.revision != revision) {
+            self.stable = Some(Stable { revision: revision.to_owned(), since: now });
         }
     }
 
     fn stable_for(&self, now: Duration) -> Option<Duration> {
-        self.stable.as_ref().map(|(_, since)| now.saturating_sub(*since))
+        self.stable.as_ref().map(|stable| now.saturating_sub(stable.since))
     }
 }
 
@@ -244,6 +252,7 @@ fn waiting(view: &RolloutView, revision: &str, next: &str, waiting_for: &str) ->
 
 /// Returns an API server, and a member that it cannot use but needs once the healthy `target` is gone.
 fn unreached_member<'a>(view: &'a RolloutView, target: &EvictionTarget) -> Option<(&'a str, &'a str)> {
+    // An unhealthy member is no loss to the API servers, and an only member has no alternative.
     if !matches!(target.reason, EvictionReason::OthersHealthy | EvictionReason::Leader) {
         return None;
     }
@@ -254,22 +263,27 @@ fn unreached_member<'a>(view: &'a RolloutView, target: &EvictionTarget) -> Optio
 
 fn choose<'a>(view: &'a RolloutView, revision: &str) -> Choice<'a> {
     let Some(next) = next_member(view, revision) else { return Choice::Nothing };
-    let is_unhealthy = next.name != view.me && !next.is_healthy();
 
     // The pause protects only a good member. For any other, the rollout may be the fix, such as a revert.
-    let is_good = !is_unhealthy && !next.crashed_recently;
+    let is_good = !is_unhealthy_follower(view, next) && !next.crashed_recently;
     let crashed = view.members.iter().find(|member| member.is_updated(revision) && member.crashed_recently);
     if is_good && let Some(crashed) = crashed {
         return Choice::Paused { next, crashed };
     }
 
-    if let Some(waiting_for) = blocker(view, next, is_unhealthy) {
+    if let Some(waiting_for) = blocker(view, next) {
         return Choice::Wait { next, waiting_for };
     }
     if next.ephemeral && !may_delete_copy(others_serving(view, next), view.voters) {
         return Choice::Blocked(next);
     }
-    evict(view, next, is_unhealthy)
+    evict(view, next)
+}
+
+/// Whether `member` is replaced under the rules for unhealthy members. The leader never is: it goes
+/// last, and waits for all other members.
+fn is_unhealthy_follower(view: &RolloutView, member: &RolloutMember) -> bool {
+    member.name != view.me && !member.is_healthy()
 }
 
 /// Returns the outdated member that goes next. Among equals, that is the one with the highest ordinal.
@@ -282,7 +296,7 @@ fn next_member<'a>(view: &'a RolloutView, revision: &str) -> Option<&'a RolloutM
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Turn {
     Unhealthy,
-    /// All other evictions would wait for a member that an API server cannot use.
+    /// An API server cannot use the member. It goes early, because other evictions would wait for it.
     Unused,
     Crashing,
     Healthy,
@@ -309,11 +323,12 @@ fn others_serving(view: &RolloutView, next: &RolloutMember) -> usize {
     view.members.iter().filter(|member| member.name != next.name && member.is_healthy()).count()
 }
 
-fn evict<'a>(view: &RolloutView, next: &RolloutMember, unhealthy: bool) -> Choice<'a> {
+fn evict<'a>(view: &RolloutView, next: &RolloutMember) -> Choice<'a> {
+    // Only a member with a Pod can be outdated, so this always matches.
     let PodState::Present { uid, .. } = &next.pod else { return Choice::Nothing };
     let reason = if view.members.len() == 1 {
         EvictionReason::OnlyMember
-    } else if unhealthy {
+    } else if is_unhealthy_follower(view, next) {
         EvictionReason::Unhealthy
     } else if next.name == view.me {
         EvictionReason::Leader
@@ -327,7 +342,7 @@ fn evict<'a>(view: &RolloutView, next: &RolloutMember, unhealthy: bool) -> Choic
 ///
 /// An unhealthy member only waits for missing Pods and for a quorum. It does not wait for other
 /// unhealthy members, because the rollout may be the fix for all of them.
-fn blocker(view: &RolloutView, next: &RolloutMember, unhealthy: bool) -> Option<String> {
+fn blocker(view: &RolloutView, next: &RolloutMember) -> Option<String> {
     let others = || view.members.iter().filter(|member| member.name != next.name);
     let away = others().find(|member| !matches!(member.pod, PodState::Present { .. }));
     if let Some(member) = away {
@@ -337,7 +352,7 @@ fn blocker(view: &RolloutView, next: &RolloutMember, unhealthy: bool) -> Option<
         });
     }
 
-    if !unhealthy {
+    if !is_unhealthy_follower(view, next) {
         if let Some(membership_change) = &view.membership_change {
             return Some(membership_change.clone());
         }

@@ -64,12 +64,12 @@ pub enum Removal {
 pub fn plan_removal(view: &SurplusView) -> Removal {
     let Some(first) = view.surplus.first() else { return Removal::Done };
 
-    // A missing Pod says nothing about a member that runs elsewhere.
-    let own = || view.surplus.iter().filter(|surplus| !surplus.runs_elsewhere);
+    // A member that runs outside the StatefulSet has no Pod, but is alive. It is not removed.
+    let removable = || view.surplus.iter().filter(|surplus| !surplus.runs_elsewhere);
 
     // Removing a stopped voter first gives the rest a larger margin for the next removal.
-    let stopped = own().find(|surplus| surplus.terminating && !surplus.runs);
-    let Some(next) = stopped.or_else(|| own().next()) else {
+    let stopped = removable().find(|surplus| surplus.terminating && !surplus.runs);
+    let Some(next) = stopped.or_else(|| removable().next()) else {
         return Removal::Wait(format!("{} to stop, which runs outside the StatefulSet", first.name));
     };
 
@@ -136,12 +136,14 @@ pub enum Leaving {
 /// Decides whether a terminating surplus member may stop.
 pub fn plan_leave(view: &LeavingView) -> Leaving {
     let LeavingView { listed, higher, voters, others_serving, unresponsive_for } = view;
+    // The quorum needs neither a learner nor a member that was already removed.
     if *listed != Some(MemberRole::Voter) {
         return Leaving::Stop;
     }
 
-    // The higher member may be waiting for this one to serve or to be removed. If both waited until
-    // the shutdown delay ran out, they would stop together and the cluster would lose its quorum.
+    // Higher ordinals leave first, unless this member has stopped serving. The higher member may then
+    // be waiting for this one to serve or to be removed. If both waited until the shutdown delay ran
+    // out, they would stop together and the cluster would lose its quorum.
     if let Some(higher) = higher
         && *unresponsive_for < MAX_UNRESPONSIVE
     {

@@ -83,6 +83,7 @@ pub enum ShutdownDecision {
 /// A member that is not serving may always stop. If several members stop or restart together, the
 /// first by name proceeds and the others wait for it to return.
 pub fn plan_shutdown(me: &str, own: LocalState, peers: &[PeerState]) -> ShutdownDecision {
+    // The quorum is protected only if at least one peer is known to stay.
     if !peers.iter().any(|peer| peer.intent.comes_back()) {
         let others_are_going = peers.iter().any(|peer| peer.intent == PeerIntent::Leaves { runs: true });
         return if own.leads && others_are_going {
@@ -96,15 +97,17 @@ pub fn plan_shutdown(me: &str, own: LocalState, peers: &[PeerState]) -> Shutdown
         return ShutdownDecision::Proceed;
     }
 
-    // Peers that come after this member by name wait for it, so they remain.
-    let remaining = |peer: &PeerState| {
-        let goes = matches!(peer.intent, PeerIntent::Leaves { .. } | PeerIntent::Restarts);
-        peer.serves && (!goes || peer.name.as_str() > me)
-    };
-    match enough_remain(own.voters, peers, remaining) {
+    match enough_remain(own.voters, peers, |peer| serves_while_stopped(peer, me)) {
         Ok(()) => ShutdownDecision::Proceed,
         Err(risk) => ShutdownDecision::Delay(risk.to_string()),
     }
+}
+
+/// Whether `peer` keeps serving while the member `me` is stopped. A peer that wants to stop too does
+/// so if it comes after `me` by name, because it then waits for `me` to return.
+fn serves_while_stopped(peer: &PeerState, me: &str) -> bool {
+    let wants_to_stop = matches!(peer.intent, PeerIntent::Leaves { .. } | PeerIntent::Restarts);
+    peer.serves && (!wants_to_stop || peer.name.as_str() > me)
 }
 
 /// The cluster would lose quorum if this member stopped.
@@ -137,6 +140,7 @@ fn waiting_is_futile(own: LocalState, peers: &[PeerState]) -> bool {
     tolerated_losses(own.voters.max(peers.len() + 1)) == 0
 }
 
+/// Checks that the peers for which `remains` is true are a quorum of `voters`.
 fn enough_remain(
     voters: usize,
     peers: &[PeerState],

@@ -114,7 +114,8 @@ fn replacement_failed(view: &Observation, owner: &ListedMember) -> bool {
     view.crashes.data_was_quarantined && owner.learner
 }
 
-/// Retries periodically: the cause of the crashes may be gone, and the peers may need this member.
+/// Starts etcd if the next retry is due, and else returns `otherwise`. The cause of the crashes may be
+/// gone, and the peers may need this member.
 fn retry_or(view: &Observation, otherwise: Step) -> Step {
     if view.crashes.since_last >= CRASH_LOOP_RETRY_INTERVAL { Step::StartExisting } else { otherwise }
 }
@@ -139,6 +140,7 @@ fn without_data(view: &Observation) -> Step {
 
 /// Plans for an initial member without data. It has either never started or lost its data.
 fn as_initial_member(view: &Observation, my_url: &str, mine: Option<&RecordEntry>) -> Step {
+    // `next_step` has checked that the local member is desired.
     let configured = view.desired_self().map_or("", |me| &me.peer_url);
     match mine {
         // `started` is recorded only after etcd serves. If the entry names another volume, the
@@ -160,22 +162,26 @@ fn as_initial_member(view: &Observation, my_url: &str, mine: Option<&RecordEntry
 /// Plans the first start of an initial member. Starting with state `new` is safe for as long as the
 /// member's original entry has never started.
 fn bootstrap(view: &Observation) -> Step {
+    // After a crash, check whether the peers still list the member's original entry.
     if view.crashes.count > 0 && view.live.is_none() {
         return Step::QueryPeers;
     }
 
     let quorum = view.live.as_ref().and_then(|live| live.quorum.as_ref());
-    // Only an original entry has a name before it starts. An entry that was added later has none.
     // The start needs no quorum, because the peers may need this member to form one.
-    let can_bootstrap = quorum.is_none_or(|quorum| {
-        view.listed(quorum).is_some_and(|entry| !entry.started && !entry.learner && !entry.name.is_empty())
-    });
+    let can_bootstrap = quorum.is_none_or(|quorum| view.listed(quorum).is_some_and(is_unused_original_entry));
 
     match (can_bootstrap, view.volume.data) {
         (false, _) => rejoin::rejoin(view),
         (true, Data::Leftovers) => Step::ClearLeftovers,
         (true, _) => Step::StartNew,
     }
+}
+
+/// Whether `entry` dates from the bootstrap and has never started. Only such an entry has a name
+/// before it starts. An entry that was added later has none.
+fn is_unused_original_entry(entry: &ListedMember) -> bool {
+    !entry.started && !entry.learner && !entry.name.is_empty()
 }
 
 /// Plans for a member without data or record. This is the first start, or the record was lost.

@@ -78,11 +78,16 @@ impl Planner {
 
         let confirmed = self.count_stranded(view);
         let (proven, unproven): (Vec<_>, Vec<_>) = confirmed.into_iter().partition(|pod| pod.was_ready);
-        if !unproven.is_empty() || !updated_pods_run(view) {
+        // Pods that were never Ready go first, and all at once.
+        if !unproven.is_empty() {
             return unproven;
         }
 
-        // The new template may be the wrong one, so it gets only one of the Pods that have worked.
+        // The new template may be the wrong one. Pods that have worked are therefore replaced one at a
+        // time, each after the earlier replacements have started.
+        if !updated_pods_run(view) {
+            return Vec::new();
+        }
         proven.into_iter().take(1).collect()
     }
 
@@ -100,6 +105,7 @@ impl Planner {
     }
 }
 
+/// Whether `pod` is outdated and broken, and can be deleted without a loss of data.
 fn is_stranded(view: &View, pod: &MemberPod) -> bool {
     // Without a quorum, no copy of the data may be deleted (`docs/design/etcd.md#last-copy`).
     let holds_a_copy = pod.ephemeral && (view.is_bootstrapped || pod.was_ready);

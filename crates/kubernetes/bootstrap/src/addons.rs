@@ -12,6 +12,7 @@ use self::workload::existing_if;
 use crate::node_inputs::NodeObjects;
 use crate::reconcile::desired::Desired;
 
+/// Returns the objects of all add-ons. Those of a disabled add-on are marked for deletion.
 pub(crate) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> Vec<Desired> {
     let addons = &objects.settings.addons;
     let mut list = existing_if(addons.kube_proxy.enabled, kube_proxy::desired(objects, api_server));

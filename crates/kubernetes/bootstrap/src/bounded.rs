@@ -31,6 +31,8 @@ pub(crate) const MERGE: &str = "application/merge-patch+json";
 const MAX_STRING_BYTES: usize = 4 * 1024 * 1024;
 /// Longest text from the hosted cluster in a status or an Event, in characters.
 const MAX_MESSAGE: usize = 600;
+/// The number of objects in a page, unless the query sets a limit.
+const DEFAULT_PAGE_SIZE: u32 = 100;
 
 /// Returns the object at `path`, or `None` if it does not exist.
 pub(crate) async fn get(client: &Client, path: &str, fields: &Projection) -> Result<Option<Projected>> {
@@ -49,6 +51,7 @@ pub(crate) async fn patch(client: &Client, path: &str, change: &Value) -> Result
     }
 }
 
+/// Builds a request for [`write()`] or [`send`].
 pub(crate) fn request(
     method: Method,
     path: &str,
@@ -85,7 +88,7 @@ pub(crate) struct Query<'a> {
     pub(crate) fields: Projection,
     /// Whether the server sends only the objects' metadata.
     pub(crate) metadata_only: bool,
-    /// The number of objects after the last page. A server need not report it.
+    /// The number of objects after the last page, or 0 if the server does not report it.
     pub(crate) remaining: u64,
 }
 
@@ -106,7 +109,7 @@ impl<'a> Query<'a> {
 
     /// Like [`Self::all`] for one page. It updates the continue token, which is `None` at the end.
     pub(crate) async fn page(&mut self, client: &Client, each: &mut dyn FnMut(Projected)) -> Result<String> {
-        let max_items = *self.parameters.limit.get_or_insert(100) as usize;
+        let max_items = *self.parameters.limit.get_or_insert(DEFAULT_PAGE_SIZE) as usize;
         let mut request =
             kube::core::Request::new(self.path).list(&self.parameters).map_err(Error::BuildRequest)?;
         request.extensions_mut().insert(Streamed);
@@ -119,6 +122,7 @@ impl<'a> Query<'a> {
         let (sender, mut items) = mpsc::channel(1);
         let fields = self.fields.clone();
         let read = move |json: &mut Json| {
+            // A send fails only if this future was dropped, and then nothing needs the item.
             let list = List { item: &fields, max_items, each: &|item| drop(sender.blocking_send(item)) };
             list.deserialize(json).map(|value| Projected { value, is_complete: true })
         };
@@ -234,7 +238,8 @@ pub(crate) fn service_error(cause: impl Into<Box<dyn std::error::Error + Send + 
 type Json = Deserializer<IoRead<BufReader<Chunks>>>;
 type Parser = Box<dyn FnOnce(&mut Json) -> serde_json::Result<Projected> + Send>;
 
-/// serde reads synchronously, so it runs on another thread. Dropping the future ends its input.
+/// Sends `request`, and feeds the response to `parser` while it arrives. serde reads synchronously, so
+/// the parser runs on another thread. Dropping the future ends its input.
 async fn parse(client: &Client, request: http::Request<Vec<u8>>, parser: Parser) -> Result<Projected> {
     let mut body = Box::pin(client.request_stream(request).await?);
     let (sender, receiver) = mpsc::channel(1);
@@ -262,6 +267,7 @@ async fn parse(client: &Client, request: http::Request<Vec<u8>>, parser: Parser)
     }
 }
 
+/// The response's body, as a blocking reader for the parser's thread.
 struct Chunks {
     receiver: mpsc::Receiver<Vec<u8>>,
     current: Cursor<Vec<u8>>,
@@ -270,6 +276,7 @@ struct Chunks {
 impl Read for Chunks {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.current.position() == self.current.get_ref().len() as u64 {
+            // A closed channel gives an empty chunk, which the parser sees as the end of the input.
             self.current = Cursor::new(self.receiver.blocking_recv().unwrap_or_default());
         }
         self.current.read(buffer)
@@ -279,10 +286,11 @@ impl Read for Chunks {
 /// Bounds the parser's own buffer, which holds the current string or one byte per open bracket.
 #[derive(Default)]
 struct TokenLimits {
-    /// The length of the current string. An escape sequence counts as one byte.
+    /// The length of the current string, or `None` outside one. An escape sequence counts as one byte.
     string: Option<usize>,
     /// The bytes that remain of an escape sequence, or [`Self::AFTER_BACKSLASH`].
     escape: u8,
+    /// The number of open brackets.
     depth: usize,
 }
 
@@ -305,7 +313,9 @@ impl TokenLimits {
             (None, b']' | b'}') => self.depth = self.depth.saturating_sub(1),
             (None, _) => {}
         }
-        self.string.unwrap_or(self.depth) <= MAX_STRING_BYTES
+
+        let buffered_bytes = self.string.unwrap_or(self.depth);
+        buffered_bytes <= MAX_STRING_BYTES
     }
 }
 

@@ -12,14 +12,14 @@ pub(crate) struct Check {
     grace: Grace,
 }
 
-/// What a check's problem is during its first 20 s.
+/// How the status treats a check's problem during its first 20 s.
 #[derive(Debug, Clone, Copy)]
 enum Grace {
-    /// It counts at once.
+    /// The problem has its full effect at once.
     None,
-    /// It is progress for which `wait` waits, because a retry often succeeds.
+    /// It counts as `Progressing`, because a retry often succeeds. `pilothouse wait` waits for it.
     Retry,
-    /// It is progress, but of the tenant's own objects, so `wait` does not wait.
+    /// Like `Retry`, but it concerns the tenant's own objects, so `pilothouse wait` does not wait.
     Tenant,
 }
 

@@ -54,7 +54,7 @@ impl<'a> ClientBindings<'a> {
             changed: Notify::new(),
             is_pending: Cell::new(false),
         };
-        // A new Pod may have fewer grants than the previous one.
+        // This Pod's settings may grant less than those of the previous Pod, so a revocation may be due.
         if support.release.is_some() {
             bindings.set_pending();
         }
@@ -85,6 +85,7 @@ impl<'a> ClientBindings<'a> {
                 Followed::Present(secret) if secret.metadata.deletion_timestamp.is_some() => None,
                 Followed::Present(secret) => secret.metadata.uid,
                 Followed::Absent => None,
+                // The last known state stays, so that an outage revokes nothing.
                 Followed::Unavailable(_) => return,
             };
 
@@ -115,8 +116,8 @@ impl<'a> ClientBindings<'a> {
             }
 
             let Ok((client, versions)) = round else {
-                // An install waits for the bindings, and the backoff grows to 16 s while the API
-                // starts.
+                // Retry as soon as the API is up. An install waits for the bindings, and the backoff
+                // grows to 16 s while the API starts.
                 tokio::select! {
                     () = sleep(backoff.next_delay()) => {}
                     () = self.changed.notified() => {}
@@ -125,6 +126,7 @@ impl<'a> ClientBindings<'a> {
                 continue;
             };
 
+            // Wait for a change in either list. A watch that fails or ends also starts a new round.
             backoff.reset();
             let drift = |list: usize| {
                 next_change(&client, LISTS[list], WatchParams::default().labels(LABEL), &versions[list])
@@ -138,7 +140,8 @@ impl<'a> ClientBindings<'a> {
         }
     }
 
-    /// Reports the result of a round.
+    /// Reports the result of a round: under [`REVOCATIONS`] while a revocation may be pending, and else
+    /// under [`BINDINGS`]. An empty message clears a check.
     fn report(&self, failure: Option<Failure>) {
         let NodeSupport { registry, settings, .. } = self.support;
         let all_are_read = self.secrets.borrow().len() == settings.kubeconfigs.len();
@@ -158,7 +161,8 @@ impl<'a> ClientBindings<'a> {
         }
     }
 
-    /// Returns the resource versions at which both lists were correct.
+    /// Brings the bindings up to date. Returns the client, and the resource version at which each of
+    /// [`LISTS`] was correct.
     async fn round(&self) -> Result<(Client, [String; 2]), RoundError> {
         let client = self.support.watching_client()?;
         let secrets = self.secrets.borrow().clone();
@@ -167,16 +171,20 @@ impl<'a> ClientBindings<'a> {
 
         let written = write(&client, &plan).await;
         if plan.first().is_some() {
-            // A webhook or a finalizer can undo a write that succeeds.
+            // Read the bindings again, because a webhook or a finalizer can undo a successful write.
             (plan, versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;
         }
 
-        self.is_pending.set(plan.revokes() || *self.secrets.borrow() != secrets);
+        let secrets_have_changed = *self.secrets.borrow() != secrets;
+        self.is_pending.set(plan.revokes() || secrets_have_changed);
+
+        // A failed write matters only if a binding is still wrong.
         let Some(path) = plan.first() else { return Ok((client, versions)) };
         written?;
         Err(RoundError::NoEffect { path: one_line(path) })
     }
 
+    /// Lists the bindings. Returns the changes that they need, and the resource versions of [`LISTS`].
     async fn plan(&self, client: &Client, secrets: &Secrets) -> kube::Result<(Plan, [String; 2])> {
         let mut plan = Plan::new(&self.support.settings.kubeconfigs, secrets);
         let mut versions = <[String; 2]>::default();

@@ -82,7 +82,7 @@ struct Rounds<'a> {
     last: &'a RefCell<Last>,
     pauses: RetryDelays,
     file_changes: FileChanges,
-    /// The number of the valid admin kubeconfigs, as the certificate authority has published it.
+    /// The sequence number of the valid admin kubeconfigs, as the certificate authority has published it.
     published_number: Option<u64>,
     /// The number whose binding was last confirmed.
     bound_number: Option<u64>,
@@ -97,16 +97,21 @@ impl Rounds<'_> {
             let outcomes = self.reconciler.round(&objects).await;
             self.confirm_admin_binding(inputs.admin_kubeconfig).await;
 
-            let is_unbound = self.bound_number < inputs.admin_kubeconfig;
+            let is_unbound = self.is_binding_behind(inputs.admin_kubeconfig);
             let lacks_number = inputs.admin_kubeconfig.is_none() && self.context.authority.is_some();
             let has_inputs = addresses.is_ok() && !lacks_number;
-            let (failure, responded) = match (outcomes, addresses) {
-                (Err(error), _) => (short_failure(&error), error.is_rejection()),
-                (Ok(_), _) if is_unbound => (Failure::new(NOT_BOUND), true),
+            let responded = match &outcomes {
+                Ok(_) => true,
+                Err(error) => error.is_rejection(),
+            };
+
+            let failure = match (outcomes, addresses) {
+                (Err(error), _) => short_failure(&error),
+                (Ok(_), _) if is_unbound => Failure::new(NOT_BOUND),
                 // The authority can issue certificates before it publishes the number. Without the
                 // number, the binding is neither created nor repaired, so administrators may get 403.
-                (Ok(_), _) if lacks_number => (self.missing_number(), true),
-                (Ok(_), Err(lacking)) => (Failure::of(&lacking), true),
+                (Ok(_), _) if lacks_number => self.missing_number(),
+                (Ok(_), Err(lacking)) => Failure::of(&lacking),
                 (Ok(outcomes), Ok(_)) => {
                     self.report_success(&outcomes);
                     self.pauses.has_succeeded = true;
@@ -162,6 +167,12 @@ impl Rounds<'_> {
         }
     }
 
+    /// Whether the binding for the `published` number of the admin kubeconfigs has yet to be confirmed.
+    /// Without a published number, there is nothing to confirm.
+    fn is_binding_behind(&self, published: Option<u64>) -> bool {
+        published.is_some_and(|published| self.bound_number.is_none_or(|bound| bound < published))
+    }
+
     fn missing_number(&self) -> Failure {
         Failure::new(format!(
             "found no admin kubeconfig number in {}; check the logs of cluster-bootstrap and the \
@@ -207,9 +218,11 @@ impl Rounds<'_> {
     async fn report_failure(&self, failure: &Failure, has_inputs: bool) {
         let registry = &self.context.registry;
 
-        // A webhook can respond with any status or with none, so the error does not show its origin.
+        // A webhook can respond with any status or with none, so the error does not show a denial. The
+        // evidence is that the API server serves reads and is ready.
         let probed = Instant::now();
         let is_denied = has_inputs && self.reconciler.has_read() && self.reconciler.is_server_ready().await;
+        // A slow API server can also explain the failure, so admission is then not blamed.
         let is_reported = is_denied && probed.elapsed() < SLOW_AFTER;
         checks::OBJECTS.report_failure(registry, is_reported.then(|| failure.clone()));
 
@@ -244,6 +257,7 @@ impl RetryDelays {
         }
     }
 
+    /// Returns the pause after a failed round. `responded` is whether the API server responded in it.
     fn next(&mut self, responded: bool) -> Duration {
         self.responded = if responded { self.responded.saturating_add(1) } else { 0 };
         if self.has_succeeded || self.responded > FAST_RETRY_ROUNDS {
@@ -256,8 +270,11 @@ impl RetryDelays {
 
 /// The results of the latest rounds, which decide readiness.
 struct Last {
+    /// When the objects were last correct, or their denial was last tolerated.
     good: Option<Instant>,
+    /// Since when every round has been denied.
     denied_since: Option<Instant>,
+    /// Why the last round failed. Empty after a success.
     error: String,
 }
 

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::bounded::{self, APPLY, failed, object_path, request};
 
+/// An Event of the type `Warning` about one object.
 pub(crate) struct Warning {
     /// An object reference.
     pub(crate) object: Value,

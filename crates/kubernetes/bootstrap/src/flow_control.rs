@@ -5,18 +5,25 @@ use serde_json::json;
 
 use crate::reconcile::desired::{Desired, Resource, object};
 
-/// The name, group and precedence of each level. Each comes just before upstream's general schema for
-/// its group, so the schemas for nodes and controllers, and a tenant's own, match first.
-const LEVELS: [(&str, &str, u16); 2] = [
-    ("pilothouse-service-account-lists", "system:serviceaccounts", 8999),
-    ("pilothouse-user-lists", "system:authenticated", 9899),
+/// A priority level for the list requests of one group of users.
+struct Level {
+    name: &'static str,
+    group: &'static str,
+    /// Comes just before upstream's general schema for the group, so the schemas for nodes and
+    /// controllers, and a tenant's own, match first.
+    precedence: u16,
+}
+
+const LEVELS: [Level; 2] = [
+    Level { name: "pilothouse-service-account-lists", group: "system:serviceaccounts", precedence: 8999 },
+    Level { name: "pilothouse-user-lists", group: "system:authenticated", precedence: 9899 },
 ];
 
 /// Returns the levels and their schemas. With 0 `shares`, they must not exist.
 pub(crate) fn desired(shares: u8) -> impl Iterator<Item = Desired> {
     LEVELS
         .into_iter()
-        .flat_map(move |(name, group, precedence)| [level(name, shares), schema(name, group, precedence)])
+        .flat_map(move |it| [level(it.name, shares), schema(it.name, it.group, it.precedence)])
         .map(move |desired| Desired { exists: shares > 0, ..desired })
 }
 

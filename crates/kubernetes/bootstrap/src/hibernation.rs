@@ -10,7 +10,8 @@ use pki_certificates::{PublishedGenerations, bundle_fingerprints};
 use supervisor_runtime::Hibernation;
 
 /// Runs `work` whenever the control plane is awake. `published` is the directory of the published
-/// generations, and `bundle` the file of the cluster CA's trust bundle.
+/// generations, and `bundle` the file of the cluster CA's trust bundle. `has_change` returns
+/// whether changed client bindings or manifests wait to be applied, which needs an API server.
 pub(crate) async fn while_awake<T>(
     hibernation: &Hibernation,
     registry: &StatusRegistry,
@@ -20,6 +21,8 @@ pub(crate) async fn while_awake<T>(
     work: impl AsyncFn() -> T,
 ) -> Infallible {
     let has_work = || {
+        // An unreadable file requests no work. This closure is also polled during sleep, so a
+        // request wakes the control plane once its file is readable.
         let read = |path: &Path| std::fs::read(path).unwrap_or_default();
         let generations = PublishedGenerations::parse(&read(&published.join(files::GENERATIONS)));
         let authorities = bundle_fingerprints(&read(bundle)).unwrap_or_default();
@@ -38,6 +41,7 @@ pub(crate) async fn while_awake<T>(
 }
 
 /// Returns whether a change, a revocation or a rotation waits for the instance with this status.
+/// `authorities` has the fingerprints of the CAs in the trust bundle.
 fn is_awaited(status: &StatusDocument, published: &PublishedGenerations, authorities: &[String]) -> bool {
     let is_applying = status.problems.iter().any(|problem| problem.reason == Reason::ApplyingObjects);
 
@@ -47,17 +51,25 @@ fn is_awaited(status: &StatusDocument, published: &PublishedGenerations, authori
         .iter()
         .any(|it| it.reason == Reason::ConnectionFailed && it.effect == Effect::Degraded);
 
-    let lacks = |name: &str, generation| status.key_generations.get(name).copied() < generation;
-    let lacks_generation = lacks(PublishedGenerations::ADMIN_KUBECONFIG, published.admin_kubeconfig)
-        || lacks(PublishedGenerations::REWRITTEN, published.rewrite_stored)
-        || lacks(PublishedGenerations::RETIRED_AUTHORITY, published.retired_authority);
+    let lacks_generation =
+        is_behind(status, PublishedGenerations::ADMIN_KUBECONFIG, published.admin_kubeconfig)
+            || is_behind(status, PublishedGenerations::REWRITTEN, published.rewrite_stored)
+            || is_behind(status, PublishedGenerations::RETIRED_AUTHORITY, published.retired_authority);
 
-    // During a rotation, the bundle holds the old CA and then the new one.
+    // During a rotation, the bundle holds the old CA and then the new one. The rotation waits for a
+    // report of the nodes that lack the new CA.
     let report = status.signals.nodes_on_old_authority.as_ref();
     let lacks_node_report =
         matches!(authorities, [_, .., new] if report.is_none_or(|it| it.new_authority != *new));
 
     is_applying || is_disconnected || lacks_generation || lacks_node_report
+}
+
+/// Returns whether the status has yet to report the `published` generation under `name`. If none is
+/// published, there is nothing to report.
+fn is_behind(status: &StatusDocument, name: &str, published: Option<u64>) -> bool {
+    let Some(published) = published else { return false };
+    status.key_generations.get(name).is_none_or(|reported| *reported < published)
 }
 
 #[cfg(test)]

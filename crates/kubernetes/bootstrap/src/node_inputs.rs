@@ -19,7 +19,7 @@ pub(crate) struct Network {
     pub(crate) dns_domain: String,
 }
 
-/// The inputs of the list.
+/// The inputs from which [`NodeObjects::desired`] builds the objects that nodes need.
 #[derive(Debug, Clone)]
 pub(crate) struct NodeObjects<'a> {
     pub(crate) cluster_name: &'a str,
@@ -35,7 +35,7 @@ pub(crate) struct NodeObjects<'a> {
     pub(crate) join_address: Option<HostPort>,
     /// Whether the control plane has konnectivity servers.
     pub(crate) tunnel: bool,
-    /// Their address. While it is unknown, the agents are left alone.
+    /// The konnectivity servers' address. While it is unknown, the agents are left alone.
     pub(crate) tunnel_address: Option<HostPort>,
     /// Whether a disruption budget for CoreDNS would block a drain forever.
     pub(crate) dns_budget_blocks: bool,

@@ -54,7 +54,8 @@ pub(crate) async fn run(support: &NodeSupport, manifest_files: &manifests::ReadF
         );
     };
 
-    // The guard must not wait for readiness, which needs the address that may have just failed.
+    // The outage guard must not wait for readiness, which needs the API's address for nodes. That
+    // address may have just failed.
     let guard = Box::pin(outage_guard::run(support, &shared));
     tokio::join!(
         Box::pin(loops),

@@ -182,8 +182,9 @@ impl Reconciler {
         watching_client(&self.server, &self.files)
     }
 
-    /// An object that is rejected, for example by an admission webhook, does not block the others.
-    /// The first rejection takes precedence over later errors.
+    /// Reconciles all objects with `client`. An object that is rejected, for example by an
+    /// admission webhook, does not block the others. The first rejection takes precedence over
+    /// later errors.
     async fn round_with(&self, client: &Client, list: &[Desired]) -> Result<Vec<Outcome>, ReconcileError> {
         let mut outcomes = Vec::with_capacity(list.len());
         let mut first_rejection = None;
@@ -235,6 +236,9 @@ impl Reconciler {
         }
     }
 
+    /// Deletes an object that is no longer needed, if [`may_delete`] allows it. A tenant's edits do
+    /// not prevent that. Only a workload's configuration that a tenant may still need is kept, and
+    /// gets one Event.
     async fn ensure_absent(
         &self,
         client: &Client,
@@ -242,6 +246,7 @@ impl Reconciler {
         live: Option<Projected>,
     ) -> kube::Result<Outcome> {
         let path = desired.path();
+        // An absent object counts as reached only after its Event was published, see below.
         let is_reported = self.reached(desired).is_some();
         self.reached.borrow_mut().remove(&path);
 
@@ -262,6 +267,7 @@ impl Reconciler {
         Ok(Outcome::Repaired)
     }
 
+    /// Creates or repairs an object, and publishes an Event if that reverts a change by a tenant.
     async fn ensure_present(
         &self,
         client: &Client,
@@ -269,8 +275,7 @@ impl Reconciler {
         live: Option<&Projected>,
     ) -> kube::Result<Outcome> {
         if let Some(live) = live
-            && is_managed_by(live, MANIFESTS_MANAGER)
-            && (desired.has_no_manifest || !is_managed_by(live, FIELD_MANAGER))
+            && must_take_back(live, desired)
         {
             Box::pin(take_back(client, desired, live)).await?;
             return Ok(Outcome::Repaired);
@@ -341,6 +346,7 @@ pub(crate) async fn conflicts(client: &Client, desired: &Desired, body: &str) ->
     let (ours, others): (Vec<_>, Vec<_>) =
         causes.partition(|cause| cause.message.contains(&format!("\"{FIELD_MANAGER}\"")));
     let our_fields = ours.iter().map(|cause| cause.field.clone()).collect();
+    // Only the fields that are not editable matter here, so there is no body to change.
     let reverted = edits::give_way(&mut Value::Null, &desired.editable, our_fields);
     Ok(Conflicts { reverted, with_tenant: !others.is_empty() })
 }
@@ -359,6 +365,12 @@ pub(crate) async fn release(client: &Client, desired: &Desired, manager: &str) -
     });
     let path = format!("{}?fieldManager={manager}", desired.path());
     bounded::write(client, request(Method::PATCH, &path, APPLY, empty.to_string())?).await
+}
+
+/// Returns whether a manifest's fields must leave the object: either no manifest defines it anymore,
+/// or a manifest has replaced it while its add-on was disabled.
+fn must_take_back(live: &Projected, desired: &Desired) -> bool {
+    is_managed_by(live, MANIFESTS_MANAGER) && (desired.has_no_manifest || !is_managed_by(live, FIELD_MANAGER))
 }
 
 /// Undoes what a manifest has done to an object: a replacement, or a change of some fields.
@@ -393,8 +405,9 @@ async fn check_creation(client: &Client, desired: &Desired) -> kube::Result<()> 
 
 /// Returns whether the live object needs no write.
 fn is_known_correct(live: &Projected, desired: &Desired, reached: Option<&Reached>) -> bool {
-    // Only the API server knows whether an added field conflicts with ours, as in a selector. Such
-    // a field must go now, and not with some later change.
+    // An edited object needs an apply even if it has all our fields. Only the API server knows
+    // whether an added field conflicts with ours, as in a selector. Such a field must go now, and
+    // not with some later change.
     if !is_edited(live) && has_fields(live, &desired.body) {
         return true;
     }
@@ -411,13 +424,16 @@ async fn repair(client: &Client, desired: &Desired, live: Option<&Projected>) ->
     let mut reverted_fields = Vec::new();
     let mut result = apply(client, desired, &body, false).await;
 
+    // The first apply has no force, so that the API server names the fields that a tenant has
+    // changed.
     if let Some(conflict) = rejection_with(StatusCode::CONFLICT, &result) {
         reverted_fields = edits::give_way(&mut body, &desired.editable, conflicting_fields(conflict));
         let force = !reverted_fields.is_empty();
         result = apply(client, desired, &body, force).await;
     }
 
-    // An admission policy also rejects with 422, and a new object would not help then.
+    // Replace the object if an immutable field differs. The status alone does not show that,
+    // because an admission policy also rejects with 422.
     if rejection_with(StatusCode::UNPROCESSABLE_ENTITY, &result).is_some()
         && let Some(live) = live
         && IMMUTABLE_FIELDS.iter().any(|field| live.value[field] != body[field])
@@ -485,6 +501,8 @@ fn is_managed_by(live: &Projected, manager: &str) -> bool {
     managers(live).any(|name| name == manager)
 }
 
+/// Returns whether another field manager has written the object. One that was too large to read
+/// completely counts as edited.
 fn is_edited(live: &Projected) -> bool {
     !live.is_complete || managers(live).any(|name| name != FIELD_MANAGER)
 }
@@ -495,7 +513,7 @@ fn may_delete(live: &Projected) -> bool {
     is_managed_by(live, FIELD_MANAGER) && !is_managed_by(live, MANIFESTS_MANAGER)
 }
 
-/// Changes with the object, but not with the status of a workload.
+/// Returns a hash that changes with the object, but not with the status of a workload.
 fn fingerprint(live: &Projected) -> String {
     let metadata = &live.value["metadata"];
     // Other kinds can have a generation that never changes.

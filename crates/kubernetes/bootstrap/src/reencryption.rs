@@ -74,10 +74,20 @@ struct Pass {
     unlisted: u64,
     /// The resources to re-encrypt, Secrets first.
     resources: Vec<ApiResource>,
-    /// The index in `resources`, the namespace and the name of each remaining object.
-    left: VecDeque<(usize, String, String)>,
+    /// The listed objects that are not written yet.
+    left: VecDeque<ListedObject>,
     written: usize,
     last_failure: Option<String>,
+}
+
+/// An object that a pass must write.
+#[derive(Debug)]
+struct ListedObject {
+    /// An index into [`Pass::resources`].
+    resource: usize,
+    /// Empty for a cluster-scoped object.
+    namespace: String,
+    name: String,
 }
 
 impl Reencryptor {
@@ -112,7 +122,8 @@ impl Reencryptor {
         let mut recorded = self.resources.is_empty();
 
         loop {
-            // The reconcile loop reports an API server that does not respond.
+            // A failure is only retried. The reconcile loop reports an API server that does not
+            // respond.
             if !recorded {
                 recorded = self.record_resources().await;
             }
@@ -123,6 +134,8 @@ impl Reencryptor {
                 match self.reencrypt(pass).await {
                     Ok(()) => {
                         self.report_completion(pass);
+                        // If the rotation keeps waiting, start another pass when this one is
+                        // outdated or too old.
                         let _repeat = tokio::time::timeout(REPEAT_AFTER, self.until_outdated(pass)).await;
                         in_progress = None;
                         backoff.reset();
@@ -142,6 +155,7 @@ impl Reencryptor {
             } else {
                 self.registry.detail(DETAIL, "");
                 self.report_failure(None);
+                // Nothing is left to retry, so only a change of the published files can bring work.
                 if recorded {
                     files.changed().await;
                 }
@@ -178,12 +192,15 @@ impl Reencryptor {
         }
     }
 
-    /// Returns whether the record has all configured resources now.
+    /// Adds the configured resources to the record of all that were ever encrypted. Returns whether
+    /// that has succeeded.
     async fn record_resources(&self) -> bool {
         let Ok(client) = kubernetes_client(&self.server, None, &self.identity) else { return false };
         resources::record(&client, &self.resources).await.is_ok()
     }
 
+    /// Returns the generation of the keys for which the certificate authority requests a pass, if
+    /// any.
     fn requested(&self) -> Option<u64> {
         RuntimeDirectory::published_generations(&self.published).rewrite_stored
     }
@@ -192,6 +209,8 @@ impl Reencryptor {
     /// renewed.
     async fn reencrypt(&self, pass: &mut Pass) -> Result<(), ReconcileError> {
         let client = kubernetes_client(&self.server, None, &self.identity).map_err(ReconcileError::Client)?;
+        // Until the Secrets, which come first, are listed, each attempt discovers the other
+        // resources again.
         if pass.listed == 0 {
             let others = resources::served(&client, &self.resources).await;
             let failed = |source| self.failed(format!("the resources in {}", resources::RECORD), source);
@@ -206,13 +225,14 @@ impl Reencryptor {
         self.list_more(client, pass).await?;
 
         let mut batch = Batch::default();
-        while let Some((index, namespace, name)) = pass.left.front() {
+        while let Some(ListedObject { resource, namespace, name }) = pass.left.front() {
             if let Some(quota) = &self.quota {
                 Box::pin(quota.reserve(&mut batch)).await?;
             }
 
-            let written = self.reencrypt_one(client, &pass.resources[*index], namespace, name).await;
-            // Move it to the back, so that a rejected Secret does not block the others.
+            let written = self.reencrypt_one(client, &pass.resources[*resource], namespace, name).await;
+            // After a failure, the object stays at the back of the queue, so that it does not block
+            // the others.
             pass.left.rotate_left(1);
             written?;
             pass.left.pop_back();
@@ -246,10 +266,10 @@ impl Reencryptor {
             let mut add = |object: Projected| {
                 let namespace = object.text("/metadata/namespace").to_owned();
                 let name = object.text("/metadata/name").to_owned();
-                page.push((pass.listed, namespace, name));
+                page.push(ListedObject { resource: pass.listed, namespace, name });
             };
             let result = query.page(client, &mut add).await;
-            // After a failure, the next page is a small one.
+            // After a failure, this is 0, so the next page is a small one.
             pass.unlisted = query.remaining;
 
             // An aggregated API server can send empty pages or errors forever.
@@ -314,9 +334,8 @@ impl Reencryptor {
 }
 
 /// Returns the memory of an entry in [`Pass::left`].
-fn entry_bytes(entry: &(usize, String, String)) -> usize {
-    let (_, namespace, name) = entry;
-    size_of_val(entry) + namespace.len() + name.len()
+fn entry_bytes(entry: &ListedObject) -> usize {
+    size_of_val(entry) + entry.namespace.len() + entry.name.len()
 }
 
 /// Returns the number of objects to request. For each page, the API server or etcd visits all
@@ -541,7 +560,8 @@ mod tests {
         let pass = Pass::resume(&mut in_progress, 3);
         assert_eq!(pass.summary(), "for generation 3 of the encryption keys");
 
-        pass.left = VecDeque::from([(0, "n".to_owned(), "s".to_owned())]);
+        pass.left =
+            VecDeque::from([ListedObject { resource: 0, namespace: "n".to_owned(), name: "s".to_owned() }]);
         (pass.listed, pass.written, pass.last_failure) = (1, 2, Some("refused".to_owned()));
         let status = "for generation 3 of the encryption keys, 1 of 3 left; last failure: refused";
         assert_eq!(Pass::resume(&mut in_progress, 3).summary(), status);

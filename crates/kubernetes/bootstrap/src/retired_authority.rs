@@ -34,16 +34,18 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 /// Follows the requests of the certificate authority forever. The future can be dropped at any time.
 pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, registry, .. }: &Context) {
     let mut files = base_fs::FileChanges::default();
-    let mut number = 0;
+    // The number of the newest retired CA. Zero means that none has retired.
+    let mut retired = 0;
     let mut removal = Removal::default();
+    // When to check the ConfigMap next. `None` until a CA retires.
     let mut due: Option<Instant> = None;
 
     loop {
         if files.take() {
-            number = RuntimeDirectory::published_generations(published).retired_authority.unwrap_or(0);
+            retired = RuntimeDirectory::published_generations(published).retired_authority.unwrap_or(0);
         }
-        if number > removal.number {
-            removal = Removal { number, deleted: None };
+        if retired > removal.number {
+            removal = Removal { number: retired, deleted: None };
             due = Some(Instant::now());
         }
 
@@ -57,8 +59,10 @@ pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, 
                 Err(error) => {
                     Some(Failure::of(&failed(&format!("replace ConfigMap kube-system/{NAME}"), error)))
                 }
-                Ok(false) => Some(Failure::new(format!("ConfigMap kube-system/{NAME} is not replaced yet"))),
-                Ok(true) => {
+                Ok(Replacement::Pending) => {
+                    Some(Failure::new(format!("ConfigMap kube-system/{NAME} is not replaced yet")))
+                }
+                Ok(Replacement::Complete) => {
                     registry.key_generation(PublishedGenerations::RETIRED_AUTHORITY, removal.number);
                     removal.deleted = None;
                     due = Some(Instant::now() + RESYNC_INTERVAL);
@@ -72,37 +76,49 @@ pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, 
     }
 }
 
+/// Whether the ConfigMap is known to have been created after the CA retired.
+enum Replacement {
+    Pending,
+    Complete,
+}
+
 /// The progress of the removal of one CA.
 #[derive(Debug, Default)]
 struct Removal {
+    /// The sequence number of the retired CA.
     number: u64,
     /// The UID of the deleted ConfigMap. Any other one was created after the CA had retired.
     deleted: Option<String>,
 }
 
 impl Removal {
+    /// Returns the merge patch that adds [`ANNOTATION`].
     fn mark(&self) -> serde_json::Value {
         json!({"metadata": {"annotations": {ANNOTATION: self.number.to_string()}}})
     }
 
+    /// Reads the ConfigMap's UID and [`ANNOTATION`]. Returns `None` if the ConfigMap does not
+    /// exist.
     async fn read(&self, client: &Client) -> kube::Result<Option<Projected>> {
         let fields = Projection::new(&["metadata.uid"], 8192).with_fields_of(&self.mark());
         bounded::get(client, &format!("{CONFIG_MAPS}/{NAME}"), &fields).await
     }
 
-    /// Deletes the old ConfigMap, or marks the new one. Returns whether the removal is complete.
-    async fn step(&mut self, client: &Client, live: Option<&Projected>) -> kube::Result<bool> {
-        let Some(live) = live else { return Ok(false) };
+    /// Deletes the old ConfigMap, or marks the new one. `live` is `None` until kube-apiserver
+    /// has created the ConfigMap again.
+    async fn step(&mut self, client: &Client, live: Option<&Projected>) -> kube::Result<Replacement> {
+        let Some(live) = live else { return Ok(Replacement::Pending) };
         let number = self.number.to_string();
         if live.value["metadata"]["annotations"][ANNOTATION] == number {
-            return Ok(true);
+            return Ok(Replacement::Complete);
         }
 
         let path = format!("{CONFIG_MAPS}/{NAME}");
         let uid = live.text("/metadata/uid");
         let is_recreated = self.deleted.as_ref().is_some_and(|deleted| deleted != uid);
         if is_recreated {
-            return bounded::patch(client, &path, &self.mark()).await;
+            let is_marked = bounded::patch(client, &path, &self.mark()).await?;
+            return Ok(if is_marked { Replacement::Complete } else { Replacement::Pending });
         }
 
         check_creation(client).await?;
@@ -110,7 +126,7 @@ impl Removal {
         // A deletion can take effect although its request fails or times out.
         self.deleted = Some(uid.to_owned());
         bounded::write(client, request(Method::DELETE, &path, JSON, options)?).await?;
-        Ok(false)
+        Ok(Replacement::Pending)
     }
 }
 

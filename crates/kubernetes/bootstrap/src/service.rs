@@ -86,11 +86,12 @@ impl Service for ClusterBootstrap {
         source.share_watch_with(&mut nodes.join);
 
         let reconciler = Reconciler::new(self.api_server.clone(), identity.clone());
-        let encrypted = config.api_server.encryption.resources.iter().map(|it| it.0.clone()).collect();
+        let encrypted_resources =
+            config.api_server.encryption.resources.iter().map(|it| it.0.clone()).collect();
         let reencryptor =
             Reencryptor::new(self.api_server, identity, context.published.clone(), context.registry.clone())
                 .with_quota(Quota::new(config)?)
-                .with_resources(encrypted);
+                .with_resources(encrypted_resources);
 
         let bindings = ClientBindings::new(&nodes);
         nodes::report_pending(&nodes);
@@ -109,6 +110,7 @@ impl Service for ClusterBootstrap {
 
         let hibernation = Hibernation::new(&context)?;
         let bundle = context.paths.trust(Authority::Cluster);
+        // Work that has to be done although the control plane sleeps.
         let has_change = || bindings.is_pending() || manifest_files.have_changed(&config.manifests);
         let jobs = Box::pin(while_awake(
             &hibernation,
@@ -134,6 +136,7 @@ fn endpoint_source(
         None => None,
     };
 
+    // DNS names take precedence, and the Service is their fallback.
     if !names.is_empty() {
         return Ok(EndpointSource::Named { names, last: RefCell::default(), fallback: service });
     }
@@ -149,6 +152,7 @@ fn endpoint_source(
     Ok(EndpointSource::Given(addresses))
 }
 
+/// Collects the settings and clients of the jobs that let nodes join the API server at `server`.
 fn node_support(
     server: String,
     identity: TlsFiles,
@@ -190,6 +194,7 @@ fn node_support(
     })
 }
 
+/// Validates an entry of `advertise.endpoints.names`, which must not be an IP address.
 fn dns_name(given: &str) -> Result<String, ConfigError> {
     let key = "advertise.endpoints.names";
     match parse(key, given)? {

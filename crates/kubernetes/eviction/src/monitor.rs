@@ -40,6 +40,7 @@ pub struct Monitor {
     /// Only addresses that have responded are monitored. A firewall or a lasting partition therefore
     /// cannot cause the eviction of one replacement after another.
     monitored: RefCell<BTreeSet<IpAddr>>,
+    /// Notified when an address is added to `monitored`.
     discovered: Notify,
 }
 
@@ -82,6 +83,7 @@ impl Monitor {
 
     /// Starts to monitor the ready Pods behind the name `host`.
     async fn discover_service(&self, host: &str) {
+        // A failed lookup yields no addresses. The next round of discovery repeats it.
         let resolved = tokio::net::lookup_host((host, 0)).await;
         let mut addresses: BTreeSet<IpAddr> = resolved.into_iter().flatten().map(|it| it.ip()).collect();
         addresses.extend(net::address_hints::of(host));
@@ -100,9 +102,12 @@ impl Monitor {
         }
     }
 
+    /// Waits for Pods that stop responding, and evicts them. Retries with a backoff while that is
+    /// blocked.
     async fn monitor(&self) -> Infallible {
         let mut planner = Planner::default();
         let mut backoff = Backoff::growing(Duration::from_millis(100), LONGEST_RETRY, 2.0);
+        // The address whose connection has just broken. `investigate` confirms it with a probe.
         let mut disconnected = None;
 
         loop {
@@ -110,7 +115,7 @@ impl Monitor {
                 Some(address) => vec![address],
                 None => self.unresponsive().await,
             };
-            let problem = blocked(self.investigate(&failed, &mut planner).await);
+            let problem = blocked_eviction(self.investigate(&failed, &mut planner).await);
             self.registry.problem("eviction", problem.clone());
 
             if problem.is_some() {
@@ -127,6 +132,7 @@ impl Monitor {
         }
     }
 
+    /// Probes all monitored addresses, and returns those that fail.
     async fn unresponsive(&self) -> Vec<IpAddr> {
         let monitored = self.monitored.borrow().clone();
         let probe_address = async |address| {
@@ -139,13 +145,14 @@ impl Monitor {
     /// keepalives find a dead node as fast as requests would, and wake neither process.
     async fn next_disconnect(&self) -> Option<IpAddr> {
         let monitored = self.monitored.borrow().clone();
+        // Ends only with an error, so that `try_join_all` returns the first broken connection.
         let hold = async |address| {
             loop {
-                let earliest = Instant::now() + PROBE_INTERVAL;
+                let next_request = Instant::now() + PROBE_INTERVAL;
                 if !self.client.hold(&health_url(address)).await {
                     return Err::<(), _>(address);
                 }
-                tokio::time::sleep_until(earliest).await;
+                tokio::time::sleep_until(next_request).await;
             }
         };
 
@@ -173,7 +180,8 @@ impl Monitor {
             return Ok(Vec::new());
         }
 
-        // A connection can break because of one lost packet, and a dead node can have further Pods.
+        // All addresses are probed again. A connection can break because of one lost packet, and a
+        // dead node can have further Pods.
         let ((), confirmed) = join(probe(&mut all), self.unresponsive()).await;
         // The statuses come second, so that a Pod has had time to notice that it has lost etcd.
         self.wait_for_survivors(&mut all, &confirmed, planner).await;
@@ -197,16 +205,20 @@ impl Monitor {
         loop {
             read_statuses(&self.client, all).await;
 
-            let lacks_survivors = all.iter().filter(|pod| pod.serves_any(failed)).any(|suspect| {
-                let checked = planner.check(suspect, all, self.started.elapsed());
-                matches!(checked, Err(Obstacle::NoMajority | Obstacle::NoSurvivor))
-            });
-            if !lacks_survivors || Instant::now() >= deadline {
+            if !self.lacks_survivors(all, failed, planner) || Instant::now() >= deadline {
                 return;
             }
 
             tokio::time::sleep(ELECTION_POLL_INTERVAL).await;
         }
+    }
+
+    /// Whether the planner keeps a Pod with a `failed` address because too few other Pods work.
+    fn lacks_survivors(&self, all: &[Replica], failed: &[IpAddr], planner: &Planner) -> bool {
+        all.iter().filter(|pod| pod.serves_any(failed)).any(|suspect| {
+            let checked = planner.check(suspect, all, self.started.elapsed());
+            matches!(checked, Err(Obstacle::NoMajority | Obstacle::NoSurvivor))
+        })
     }
 
     /// Evicts each Pod with a `failed` address if the planner allows it. Returns those that remain.
@@ -243,7 +255,7 @@ struct Remaining {
 }
 
 /// Returns the problem for a result of [`Monitor::investigate`], unless nothing remains to evict.
-fn blocked(result: Result<Vec<Remaining>, ManagementError>) -> Option<Problem> {
+fn blocked_eviction(result: Result<Vec<Remaining>, ManagementError>) -> Option<Problem> {
     const ACTION: &str = "evict unreachable Pods";
     const REMEDY: &str = "check the Pod's node; if it is dead, delete the Node object";
 

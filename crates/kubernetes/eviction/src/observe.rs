@@ -23,7 +23,8 @@ pub(crate) fn health_url(address: IpAddr) -> String {
     format!("http://{}", SocketAddr::new(address, ports::HEALTH))
 }
 
-/// Returns `None` for a Pod that is no component. [`probe`] sets the health.
+/// Converts a Pod, or returns `None` if it is no component. The Pod counts as unreachable until
+/// [`probe`] has reached it.
 pub(crate) fn replica(pod: Pod) -> Option<Replica> {
     let in_service = pod.is_in_service();
     let addresses = pod.addresses();
@@ -43,7 +44,7 @@ pub(crate) fn replica(pod: Pod) -> Option<Replica> {
     })
 }
 
-/// Finds the Pods that are reachable.
+/// Marks each Pod whose node responds as [`Health::Reachable`].
 pub(crate) async fn probe(all: &mut [Replica]) {
     let reach = async |pod: &mut Replica| {
         if let Some(address) = pod.addresses.first()
@@ -55,11 +56,12 @@ pub(crate) async fn probe(all: &mut [Replica]) {
     join_all(all.iter_mut().map(reach)).await;
 }
 
-/// Finds the reachable Pods that work.
+/// Reads the status of each reachable Pod, and marks those that work as [`Health::Working`].
 pub(crate) async fn read_statuses(client: &HealthClient, all: &mut [Replica]) {
     let read = async |pod: &mut Replica| {
         let Some(address) = pod.addresses.first() else { return };
         let status = client.status(&health_url(*address)).await;
+        // The name is compared, because the address may belong to another Pod by now.
         let works = status.is_ok_and(|status| status.name == pod.name && works_or_sleeps(&status));
         pod.health = if works { Health::Working } else { Health::Reachable };
     };

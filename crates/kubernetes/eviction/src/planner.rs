@@ -76,7 +76,19 @@ impl fmt::Display for Obstacle {
 /// The decisions of one observer. Times are measured from any fixed point.
 #[derive(Debug, Default)]
 pub(crate) struct Planner {
-    evictions: Vec<(Component, Duration)>,
+    evictions: Vec<Eviction>,
+}
+
+#[derive(Debug)]
+struct Eviction {
+    component: Component,
+    at: Duration,
+}
+
+impl Eviction {
+    fn is_recent(&self, now: Duration) -> bool {
+        now < self.at + EVICTION_WINDOW
+    }
 }
 
 impl Planner {
@@ -110,17 +122,17 @@ impl Planner {
     }
 
     pub(crate) fn record_eviction(&mut self, component: Component, now: Duration) {
-        self.evictions.retain(|(_, at)| now < *at + EVICTION_WINDOW);
-        self.evictions.push((component, now));
+        self.evictions.retain(|it| it.is_recent(now));
+        self.evictions.push(Eviction { component, at: now });
     }
 
     fn recent_evictions(&self, component: Component, now: Duration) -> usize {
-        self.evictions.iter().filter(|(of, at)| *of == component && now < *at + EVICTION_WINDOW).count()
+        self.evictions.iter().filter(|it| it.component == component && it.is_recent(now)).count()
     }
 }
 
 /// Whether several Pods have the same template. A single replica has two Pods during a rollout, and
-/// its budget protects neither of them.
+/// its PodDisruptionBudget protects neither of them.
 fn is_replicated(replicas: &[&Replica]) -> bool {
     let revisions: BTreeSet<&str> = replicas.iter().map(|pod| pod.revision.as_str()).collect();
     revisions.len() < replicas.len()

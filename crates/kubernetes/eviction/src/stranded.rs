@@ -64,7 +64,7 @@ impl StrandedPods {
         }
     }
 
-    /// Returns once etcd serves or no Pod is outdated.
+    /// Deletes the Pods that the planner chooses, until etcd serves or no Pod is outdated.
     async fn replace(&self) -> Result<(), ManagementError> {
         let mut planner = Planner::default();
         while let Some(view) = self.observe().await? {
@@ -115,12 +115,15 @@ impl StrandedPods {
 
         Ok(Some(View {
             revision,
+            // Kubernetes defaults to one replica.
             replicas: set.spec.and_then(|spec| spec.replicas?.try_into().ok()).unwrap_or(1),
             is_bootstrapped,
             pods: members,
         }))
     }
 
+    /// Returns the status of the Pod's supervisor. `None` if the Pod has no address, does not
+    /// respond, or another Pod responds at its address.
     async fn status(&self, pod: &Pod) -> Option<StatusDocument> {
         let address = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
         self.client.status(&health_url(address)).await.ok().filter(|it| it.name == pod.name_any())
@@ -136,9 +139,10 @@ fn deleted_claim(pod: &str) -> Problem {
     )
 }
 
-/// Returns the update revision if it is current, a Pod lacks it, and no Pod is Ready.
+/// Returns the revision of the newest template, if a Pod lacks it and no Pod is Ready.
 fn pending_revision(set: &StatefulSet) -> Option<String> {
     let status = set.status.as_ref()?;
+    // The status still describes an older template, or none (`None` is less than any `Some`).
     if status.observed_generation < set.metadata.generation {
         return None;
     }
@@ -158,12 +162,13 @@ fn removes_restore(set: &StatefulSet, pods: &[Pod]) -> bool {
     !template.is_some_and(restores) && pods.iter().filter_map(|pod| pod.spec.as_ref()).any(restores)
 }
 
+/// Describes a Pod for the planner. `document` is its supervisor's status, if that has responded.
 fn member_pod(pod: &Pod, document: Option<&StatusDocument>) -> MemberPod {
     let status = pod.status.clone().unwrap_or_default();
     let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let has_claim = volumes.any(|it| it.name == "data" && it.persistent_volume_claim.is_some());
     // After a deletion of the data directory, only the running etcd still has the data.
-    let is_deleted =
+    let is_data_deleted =
         document.iter().flat_map(|it| &it.problems).any(|it| it.reason == Reason::EtcdDataDeleted);
 
     MemberPod {
@@ -172,7 +177,7 @@ fn member_pod(pod: &Pod, document: Option<&StatusDocument>) -> MemberPod {
         revision: pod.labels().get("controller-revision-hash").cloned().unwrap_or_default(),
         terminating: pod.metadata.deletion_timestamp.is_some(),
         was_ready: was_ready(&status),
-        ephemeral: !has_claim || is_deleted,
+        ephemeral: !has_claim || is_data_deleted,
         activity: activity(&status, document),
     }
 }
@@ -184,24 +189,28 @@ fn was_ready(status: &PodStatus) -> bool {
     ready.is_some_and(|it| it.status == "True" || it.last_transition_time > status.start_time)
 }
 
+/// Derives what a member does from its supervisor's `document`, or else from the kubelet's
+/// `status`.
 fn activity(status: &PodStatus, document: Option<&StatusDocument>) -> Activity {
     let Some(document) = document else {
         let is_crashing = status.container_statuses.iter().flatten().any(is_in_restart_backoff);
         return if is_crashing { Activity::Crashed } else { Activity::Unresponsive };
     };
 
+    let is_down_after_crash = document.signals.crashed && document.pid.is_none();
     if document.ready {
         Activity::Serving
     } else if document.signals.recovering {
         Activity::Recovering
-    } else if document.state == State::Stopped || (document.signals.crashed && document.pid.is_none()) {
+    } else if document.state == State::Stopped || is_down_after_crash {
         Activity::Crashed
     } else {
         Activity::Waiting
     }
 }
 
-/// The kubelet reports a container in its restart backoff as waiting or as terminated.
+/// Whether the kubelet waits to restart a crashed container. It reports such a container as waiting
+/// or as terminated.
 fn is_in_restart_backoff(container: &ContainerStatus) -> bool {
     let Some(state) = &container.state else { return false };
     if state.waiting.as_ref().is_some_and(|it| it.reason.as_deref() == Some("CrashLoopBackOff")) {

@@ -5,8 +5,9 @@ use supervisor_runtime::Context;
 use supervisor_runtime::probes::memory::{TIMEOUT, heap_metrics, monitor};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Runs [`monitor`] until the handle is dropped. Must be called in a `LocalSet`. `requests` returns the
-/// requests for the child's metrics, which are tried in order.
+/// Runs [`monitor`] until the handle is dropped. Must be called in a `LocalSet`. `requests` returns
+/// the requests for the child's metrics, which are tried in order. `largest_resources` describes
+/// the child's data for the warning. It returns `None` if there is nothing to describe.
 pub(crate) fn start<Requests: IntoIterator<Item = reqwest::RequestBuilder> + 'static>(
     context: &Context,
     requests: impl Fn() -> Requests + 'static,
@@ -24,7 +25,8 @@ pub(crate) fn start<Requests: IntoIterator<Item = reqwest::RequestBuilder> + 'st
     AbortOnDropHandle::new(tokio::task::spawn_local(task))
 }
 
-/// Returns a request for the metrics at `base`. The client is new, because certificates are renewed.
+/// Returns a request for the metrics at `base`, or `None` if no client can be created from
+/// `identity`. The client is new each time, because certificates are renewed.
 pub(crate) fn request(base: &str, identity: &TlsFiles) -> Option<reqwest::RequestBuilder> {
     Some(http_client(&identity.authority, Some(identity), TIMEOUT).ok()?.get(format!("{base}/metrics")))
 }

@@ -120,6 +120,8 @@ impl HealthClient {
         self.long_poll(endpoint, HOLD_QUERY).await
     }
 
+    /// Sends a request that the server holds for up to [`MAX_WAIT`]. Returns whether it got any
+    /// response.
     async fn long_poll(&self, endpoint: &str, query: &str) -> bool {
         let request = self.http.head(url(endpoint, &format!("livez?{query}")));
         request.timeout(MAX_WAIT + Duration::from_secs(1)).send().await.is_ok()

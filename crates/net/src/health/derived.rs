@@ -82,9 +82,14 @@ impl StatusDocument {
     pub fn reachable_nodes(&self) -> Option<NodeCount> {
         let NodeCount { ready, total } = self.signals.nodes?;
         let outage = self.signals.node_outage.unwrap_or_default();
-        // Nodes also stay ready for a minute after the guard has ended.
-        let reachable = ready.saturating_sub(outage.guarded).min(total.saturating_sub(outage.unreachable));
-        // A kubelet that reaches the API keeps the control plane awake.
+
+        // The outage guard keeps unreachable nodes ready. They also stay ready for a minute after
+        // the guard has ended, so the number of nodes outside the outage is a second limit.
+        let ready_without_guard = ready.saturating_sub(outage.guarded);
+        let outside_outage = total.saturating_sub(outage.unreachable);
+        let reachable = ready_without_guard.min(outside_outage);
+
+        // A kubelet that reaches the API keeps the control plane awake, so during sleep none does.
         Some(NodeCount { ready: if self.state == State::Asleep { 0 } else { reachable }, total })
     }
 
@@ -145,6 +150,8 @@ impl StatusDocument {
         Some(Problem::new(Reason::EtcdRejectsWrites, format!("etcd rejects writes: {alarm}"), remedy))
     }
 
+    /// Returns the problem of a node outage, or of a control plane that sleeps although it had
+    /// ready nodes.
     fn unreachable_nodes(&self) -> Option<Problem> {
         if self.state == State::Asleep {
             let ready = self.signals.nodes.map(|nodes| nodes.ready).filter(|ready| *ready > 0)?;
@@ -153,16 +160,21 @@ impl StatusDocument {
         }
 
         let NodeOutage { unreachable, guarded, seconds_left } = self.signals.node_outage?;
-        let guard = match (guarded, seconds_left.div_ceil(60)) {
-            (0, _) => "is not keeping them ready".to_owned(),
-            (_, minutes) => format!("keeps {guarded} ready for up to {minutes} more minutes"),
+        let guard = if guarded == 0 {
+            "is not keeping them ready".to_owned()
+        } else {
+            let minutes = seconds_left.div_ceil(60);
+            format!("keeps {guarded} ready for up to {minutes} more minutes")
         };
         let message = format!("{unreachable} nodes are unreachable; the outage guard {guard}");
         Some(Problem::new(Reason::NodesUnreachable, message, CHECK_ADDRESS))
     }
 
+    /// Returns the notice that the child emulates an older version. Only then is `binary_version`
+    /// set.
     fn emulation(&self) -> Option<Problem> {
-        // An unready instance may have a rejected version.
+        // An instance reports its version before the version check. Until it is ready, that version
+        // may still be rejected.
         if !self.ready {
             return None;
         }

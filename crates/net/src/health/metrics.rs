@@ -56,7 +56,27 @@ struct BuildLabels {
     component: &'static str,
 }
 
+/// Renders all metrics of an instance.
 pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
+    let mut text = String::new();
+    encode_registry(&mut text, &supervisor_metrics(document))?;
+    encode_registry(&mut text, &problem_metrics(document))?;
+    if let Some(backup) = &document.backup {
+        encode_registry(&mut text, &backup_metrics(backup))?;
+    }
+
+    // Only cluster-bootstrap reports nodes. Without an outage, its gauges are 0.
+    let reports_nodes = document.signals.nodes.is_some() || document.signals.node_outage.is_some();
+    if reports_nodes {
+        encode_registry(&mut text, &node_metrics(document.signals.node_outage.unwrap_or_default()))?;
+    }
+
+    encode_eof(&mut text)?;
+    Ok(text)
+}
+
+/// Returns the metrics that every instance has.
+fn supervisor_metrics(document: &StatusDocument) -> Registry {
     let mut registry = Registry::with_prefix("pilothouse_supervisor");
 
     let build = Family::<BuildLabels, Gauge>::default();
@@ -146,17 +166,7 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
         generations,
     );
 
-    let mut text = String::new();
-    encode_registry(&mut text, &registry)?;
-    encode_registry(&mut text, &problem_metrics(document))?;
-    if let Some(backup) = &document.backup {
-        encode_registry(&mut text, &backup_metrics(backup))?;
-    }
-    if document.signals.nodes.is_some() || document.signals.node_outage.is_some() {
-        encode_registry(&mut text, &node_metrics(document.signals.node_outage.unwrap_or_default()))?;
-    }
-    encode_eof(&mut text)?;
-    Ok(text)
+    registry
 }
 
 fn problem_metrics(document: &StatusDocument) -> Registry {

@@ -235,8 +235,10 @@ impl Reason {
         )
     }
 
-    /// `wait` only reports what a tenant can cause without touching the operator's change, except a
-    /// missing leader (`docs/design/supervisors.md#problems-and-conditions`).
+    /// Returns what a problem of this kind means for the conditions and for `pilothouse wait`. That
+    /// command does not wait for problems that a tenant can cause, unless they block the operator's
+    /// change or leave the controllers without a leader
+    /// (`docs/design/supervisors.md#problems-and-conditions`).
     fn consequences(self) -> (Effect, OnWait) {
         match self {
             Self::Paused => (Effect::Unavailable, OnWait::Report),
@@ -364,6 +366,7 @@ impl Problem {
     }
 }
 
+/// Cuts `text` to [`MAX_CHARS`], and replaces line breaks and other control characters with spaces.
 fn one_line(text: &str) -> String {
     format!("{text:.MAX_CHARS$}").replace(char::is_control, " ")
 }

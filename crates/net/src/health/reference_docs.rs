@@ -11,6 +11,7 @@ use crate::health::{CertificateStatus, Problem, ReloadBehavior, StatusRegistry, 
 /// The item that has its own page.
 const REASONS: &str = "pub enum Reason ";
 
+/// Asserts that the reference page `name` has this `body`. In update mode, writes the page first.
 #[allow(clippy::disallowed_methods, reason = "the tests rewrite documentation pages")]
 fn assert_page(name: &str, body: &str) {
     let command = "PILOTHOUSE_UPDATE_DOCS=1 cargo test --workspace reference";
@@ -51,6 +52,7 @@ fn metrics_page_is_up_to_date() {
         base_names::ports::HEALTH
     );
 
+    // Each family has the lines `# HELP name text`, `# TYPE name kind` and `name{labels} value`.
     for family in metrics::encode(&registry.document()).unwrap().split("# HELP ").skip(1) {
         let mut lines = family.lines();
         let help = lines.next().unwrap().split_once(' ').unwrap().1;
@@ -67,6 +69,7 @@ fn metrics_page_is_up_to_date() {
 
 #[test]
 fn statusz_page_is_up_to_date() {
+    // In these source files, blank lines separate the items, and a type contains none.
     let problems = include_str!("problem.rs").split("\n\n").filter(|item| !item.contains(REASONS));
     let serving = include_str!("../../../base/names/src/serving.rs").split("\n\n");
     let items = include_str!("document.rs").split("\n\n").chain(serving).chain(problems).filter_map(section);
@@ -102,7 +105,9 @@ fn reasons_page_is_up_to_date() {
 
 /// Renders the source of one struct or enum as a section. Returns `None` for any other item.
 fn section(item: &str) -> Option<String> {
-    let (mut text, mut docs) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut docs = Vec::new();
+
     for line in item.lines().map(str::trim).filter(|line| !line.starts_with("#[") && *line != "}") {
         if let Some(doc) = line.strip_prefix("///") {
             docs.push(doc.trim());
@@ -118,13 +123,10 @@ fn section(item: &str) -> Option<String> {
         } else if text.is_empty() {
             return None;
         } else if let Some((name, kind)) = line.trim_start_matches("pub ").split_once(": ") {
-            let mut words = name.split('_');
-            let first = words.next()?.to_owned();
-            let name = words.fold(first, |name, word| name + &word[..1].to_uppercase() + &word[1..]);
+            let name = camel_case(name);
             writeln!(text, "| `{name}` | {} | {doc} |", json_type(kind)).unwrap();
         } else if item.contains("kebab-case") {
-            let words = line.chars().map(|c| if c.is_uppercase() { format!("-{c}") } else { c.to_string() });
-            writeln!(text, "| `{}` | {doc} |", words.collect::<String>()[1..].to_lowercase()).unwrap();
+            writeln!(text, "| `{}` | {doc} |", kebab_case(line)).unwrap();
         } else {
             writeln!(text, "| `{line}` | {doc} |").unwrap();
         }
@@ -132,6 +134,20 @@ fn section(item: &str) -> Option<String> {
     Some(text)
 }
 
+/// Converts a field name such as `not_before` to `notBefore`.
+fn camel_case(field: &str) -> String {
+    let mut words = field.split('_');
+    let first = words.next().unwrap().to_owned();
+    words.fold(first, |name, word| name + &word[..1].to_uppercase() + &word[1..])
+}
+
+/// Converts a variant name such as `NotReady` to `not-ready`.
+fn kebab_case(variant: &str) -> String {
+    let words = variant.chars().map(|c| if c.is_uppercase() { format!("-{c}") } else { c.to_string() });
+    words.collect::<String>()[1..].to_lowercase()
+}
+
+/// Describes the JSON form of a Rust type, or links to its section.
 fn json_type(rust: &str) -> String {
     for (generic, words) in [("Option<", "optional"), ("Vec<", "list of"), ("BTreeMap<String, ", "map of")] {
         if let Some(inner) = rust.strip_prefix(generic).and_then(|inner| inner.strip_suffix('>')) {

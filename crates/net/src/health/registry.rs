@@ -19,8 +19,8 @@ use crate::health::problem::Problem;
 use crate::health::tracker::{Event, Grace, ProblemTracker, ReadinessTracker};
 use crate::health::validity::ValidityError;
 
-/// A readiness result that is older than this counts as not ready. For an API server or with low power,
-/// add [`SLOW_INTERVAL`].
+/// A readiness result that is older than this counts as not ready. The result of an API server, or
+/// of an instance whose checks have slowed down, may be older by another [`SLOW_INTERVAL`].
 pub(crate) const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
 
 /// The shortest interval of [`StatusRegistry::next_check`] while an instance is asleep or saves
@@ -54,13 +54,24 @@ struct Inner {
     probed_at: Instant,
     /// How long that result is valid.
     max_readiness_age: Duration,
+    /// Since when the instance has been running, ready and not slow. `None` while it is not.
     healthy_since: Option<Instant>,
+    /// Whether the settings allow a healthy instance to slow its periodic checks down.
     low_power: bool,
+    /// Whether the periodic checks are slowed down now.
     checks_slowly: watch::Sender<bool>,
     alive: ProbeOutcome,
     is_asleep: watch::Sender<bool>,
     /// When the instance left `Asleep`, until the wake has succeeded or failed.
     woken_at: Option<Instant>,
+}
+
+/// Why the state changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Ordinary,
+    /// The child has crashed or was killed.
+    Fault,
 }
 
 impl Inner {
@@ -80,6 +91,20 @@ impl Inner {
         let slow = saves_power || self.document.state == State::Asleep;
         self.checks_slowly.send_if_modified(|it| std::mem::replace(it, slow) != slow);
         slow
+    }
+
+    /// Records that the state changes. Call this while the document still has the old state.
+    fn record_transition(&mut self, to: State) {
+        self.document.since = OffsetDateTime::now_utc();
+        self.unready.leave_state();
+        self.is_asleep.send_replace(to == State::Asleep);
+
+        // A wake leads from `Asleep` through `Waiting` and `Starting`. Any other change ends it.
+        self.woken_at = match (self.document.state, to) {
+            (State::Asleep, State::Waiting | State::Starting) => Some(Instant::now()),
+            (State::Waiting, State::Starting) => self.woken_at,
+            _ => None,
+        };
     }
 }
 
@@ -134,12 +159,12 @@ impl StatusRegistry {
     /// Clears the last observation, which belonged to the previous reason. A change to any state
     /// but `Running` also clears readiness.
     pub fn enter(&self, state: State, reason: &str) {
-        self.change_state(state, reason, false);
+        self.change_state(state, reason, Cause::Ordinary);
     }
 
     /// Like [`Self::enter`], for a crash or a kill. It is logged as a warning.
     pub fn enter_after_fault(&self, state: State, reason: &str) {
-        self.change_state(state, reason, true);
+        self.change_state(state, reason, Cause::Fault);
     }
 
     /// Shows a wait. `awaited` is a noun phrase, such as "the first base".
@@ -148,7 +173,7 @@ impl StatusRegistry {
         self.lock().document.last_observation = last_seen.map(str::to_owned);
     }
 
-    fn change_state(&self, state: State, reason: &str, is_fault: bool) {
+    fn change_state(&self, state: State, reason: &str, cause: Cause) {
         let mut inner = self.lock();
         inner.document.last_observation = None;
         if inner.document.state == state && inner.document.reason == reason {
@@ -158,14 +183,7 @@ impl StatusRegistry {
         let from = inner.document.state;
         let now = inner.now();
         if from != state {
-            inner.document.since = OffsetDateTime::now_utc();
-            inner.unready.leave_state();
-            inner.is_asleep.send_replace(state == State::Asleep);
-            inner.woken_at = match (from, state) {
-                (State::Asleep, State::Waiting | State::Starting) => Some(Instant::now()),
-                (State::Waiting, State::Starting) => inner.woken_at,
-                _ => None,
-            };
+            inner.record_transition(state);
         }
         if state == State::Asleep {
             // Requests fail while the API servers fall asleep, and nothing retries them during sleep.
@@ -179,14 +197,16 @@ impl StatusRegistry {
             inner.document.ready = false;
             reason.clone_into(&mut inner.document.not_ready_reason);
         }
-        if is_fault {
+        if cause == Cause::Fault {
             inner.unready.fail(now);
         }
         drop(inner);
 
-        // `/statusz` shows each step of a wait, and a long wait logs itself. Readiness has its own line.
+        // Two changes are only logged at debug level. The steps of a wait are shown by `/statusz`,
+        // and a long wait is logged by the code that waits. `readiness` logs that the child is
+        // ready.
         let is_step = from == state && matches!(state, State::Bootstrapping | State::Waiting);
-        if is_fault {
+        if cause == Cause::Fault {
             tracing::warn!(%from, to = %state, "{reason}");
         } else if is_step || reason == READY {
             tracing::debug!(%from, to = %state, "{reason}");
@@ -229,9 +249,11 @@ impl StatusRegistry {
 
         let now = inner.now();
         let is_running = inner.document.state == State::Running;
+        // An etcd member is expected not to be ready while it is being defragmented.
+        let should_be_ready = is_running && !inner.document.signals.defragmenting;
         let event = if has_changed {
             Some(inner.unready.change(ready, is_running, now))
-        } else if is_running && !inner.document.signals.defragmenting {
+        } else if should_be_ready {
             inner.unready.stay_unready(now)
         } else {
             None
@@ -331,6 +353,7 @@ impl StatusRegistry {
 
         let component = inner.document.component;
         drop(inner);
+        // These events are not about readiness, so none of them prints a reason for it.
         log(events, component, "");
     }
 
@@ -418,6 +441,7 @@ impl StatusRegistry {
         self.lock().document.pid
     }
 
+    /// Fills in the parts of `document` that depend on the current time: problems and readiness.
     fn complete(inner: &Inner, mut document: StatusDocument) -> StatusDocument {
         document.problems = inner.problems.current(inner.now());
         let unready_for = inner.unready.unready_for(inner.now());
@@ -452,6 +476,7 @@ impl StatusRegistry {
         let mut inner = self.lock();
         inner.low_power = low_power;
         if !low_power {
+            // Return to the normal pace now, instead of at the next probe.
             inner.update_pace(false);
         }
     }

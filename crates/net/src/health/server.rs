@@ -75,6 +75,7 @@ impl HealthServer {
             let waiting = Rc::clone(&waiting);
             let stop = stopping.clone();
             async move {
+                // Without a permit, a request that asks to wait is answered at once.
                 if let Ok(_permit) = waiting.try_acquire() {
                     let _elapsed = match request.query.as_deref() {
                         Some(WAIT_QUERY) => timeout(MAX_WAIT, registry.until_awake()).await,

@@ -24,13 +24,20 @@ pub(super) enum Grace {
     None,
     /// After [`RETRY_GRACE`], because a retry often succeeds.
     Retry,
-    /// Like `Retry`, but `wait` does not wait for the retry. A tenant could repeat short faults for good.
+    /// Like `Retry`, but `pilothouse wait` does not wait for the retry. Otherwise a tenant could
+    /// block it forever by repeating short faults.
     Tenant,
     /// Like `Retry`, but the warning waits for [`LONG_WAIT`]. The server that fails logs its own
     /// outage, and is also unreachable during an install or a restore.
     OtherServer,
     /// After [`LONG_WAIT`], because the problem is a normal step until then. It is not shown before.
     Stall,
+}
+
+impl Grace {
+    fn has_period(self) -> bool {
+        self != Self::None
+    }
 }
 
 /// A line for the log.
@@ -80,12 +87,13 @@ impl ProblemTracker {
             return self.end(previous.and_then(|it| it.warned)).into_iter().collect();
         };
 
-        // A retried check keeps failing when its error changes.
         let mut current = Reported { problem, grace, since: now, warned: None };
         let mut is_new = true;
         let mut events = Vec::new();
         if let Some(previous) = previous {
-            if (previous.grace == Grace::None) == (grace == Grace::None) {
+            // A different error does not restart the grace period, because the check is still
+            // failing. The time restarts only if the check gains or loses its grace period.
+            if previous.grace.has_period() == grace.has_period() {
                 current.since = previous.since;
             }
             is_new = previous.problem.reason != current.problem.reason;
@@ -98,7 +106,7 @@ impl ProblemTracker {
 
         if let Some(warning) = self.warn_if_due(&mut current, now) {
             events.push(warning);
-        } else if is_new && current.problem.effect != Effect::Progressing && grace != Grace::Stall {
+        } else if is_new && current.deserves_notice() {
             events.push(Event::Noticed(current.problem.clone()));
         }
         self.checks.insert(check.to_owned(), current);
@@ -115,7 +123,9 @@ impl ProblemTracker {
         self.checks.retain(|_, reported| !reported.is_in_grace(now));
     }
 
-    /// `reported` must not be among the checks.
+    /// Marks `reported` as warned once its warning is due. Returns the warning, unless another
+    /// check has logged the same one. `reported` must not be in `self.checks`, where it would match
+    /// itself.
     fn warn_if_due(&self, reported: &mut Reported, now: Duration) -> Option<Event> {
         if reported.warned.is_some() || !reported.needs_warning(now) {
             return None;
@@ -126,12 +136,15 @@ impl ProblemTracker {
         (!self.has_warned_about(&problem)).then_some(Event::Warning(problem))
     }
 
+    /// Returns the event for the end of a problem. There is none if the problem had no warning, or
+    /// if another check still reports it.
     fn end(&self, warned: Option<Problem>) -> Option<Event> {
         let problem = warned?;
         (!self.has_warned_about(&problem)).then_some(Event::Ended(problem))
     }
 
-    /// Several checks can report one failed connection, which is logged once.
+    /// Returns whether a current check has warned with the same message. Several checks can report
+    /// one failed connection, which is logged once.
     fn has_warned_about(&self, problem: &Problem) -> bool {
         let mut warnings = self.checks.values().filter_map(|reported| reported.warned.as_ref());
         warnings.any(|warned| warned.message == problem.message)
@@ -151,16 +164,25 @@ impl Reported {
         }
     }
 
+    /// Returns whether the start of the problem is logged, even if it needs no warning. Progress
+    /// and a step that waits are normal.
+    fn deserves_notice(&self) -> bool {
+        self.problem.effect != Effect::Progressing && self.grace != Grace::Stall
+    }
+
     fn needs_warning(&self, now: Duration) -> bool {
         let warn_after = match self.grace {
             Grace::None => Duration::ZERO,
-            Grace::Tenant => RETRY_GRACE,
-            Grace::Retry if self.problem.reason != Reason::ConnectionFailed => RETRY_GRACE,
-            Grace::Retry | Grace::OtherServer | Grace::Stall => LONG_WAIT,
+            // An unreachable server logs its own outage, as with `OtherServer`.
+            Grace::Retry if self.problem.reason == Reason::ConnectionFailed => LONG_WAIT,
+            Grace::Tenant | Grace::Retry => RETRY_GRACE,
+            Grace::OtherServer | Grace::Stall => LONG_WAIT,
         };
         self.problem.effect.is_fault() && self.age(now) >= warn_after
     }
 
+    /// Returns the problem as the status shows it. During its grace period a stall is hidden, and
+    /// any other problem is shown as progress.
     fn current(&self, now: Duration) -> Option<Problem> {
         let problem = self.problem.clone();
         if !self.is_in_grace(now) {
@@ -201,6 +223,8 @@ impl ReadinessTracker {
     }
 
     /// Records that a running instance is still not ready, and that no planned work explains it.
+    /// Returns one warning after [`UNREADY_GRACE`]. Does nothing unless readiness was lost while
+    /// running.
     pub(super) fn stay_unready(&mut self, now: Duration) -> Option<Event> {
         let lost_at = self.lost_at?;
         let lost_for = now.saturating_sub(lost_at);

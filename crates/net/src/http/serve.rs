@@ -201,13 +201,14 @@ impl Drop for Busy<'_> {
     }
 }
 
+/// Accepts the next connection, and retries after errors.
 async fn accept(listener: &TcpListener, limits: Limits) -> (TcpStream, SocketAddr) {
     let mut has_warned = false;
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
                 let _ = stream.set_nodelay(true);
-                // This also covers a peer with a zero window.
+                // Drop a peer that stops acknowledging data, or stops reading it (a zero window).
                 set_user_timeout(&stream, u32::try_from(limits.read.as_millis()).unwrap_or(u32::MAX));
                 return (stream, peer);
             }

@@ -40,7 +40,9 @@ impl<H> Slots<H> {
     /// Assigns a slot to a new connection. Returns its number and the handle of the evicted
     /// connection, if any. Returns `None` while all slots are busy.
     pub(crate) fn take(&mut self, peer: IpAddr, handle: H) -> Option<(u64, Option<H>)> {
-        let evicted = if self.taken.len() < self.capacity { None } else { Some(self.evict_one()?) };
+        let is_full = self.taken.len() >= self.capacity;
+        let evicted = if is_full { Some(self.evict_one()?) } else { None };
+
         let number = self.next;
         self.next += 1;
         self.taken.insert(number, Occupied { peer: peer.to_canonical(), busy: false, handle });
@@ -58,7 +60,8 @@ impl<H> Slots<H> {
         }
     }
 
-    /// Evicts the oldest idle connection of the address that holds the most slots.
+    /// Evicts the oldest idle connection of the address that holds the most slots. Returns `None`
+    /// if no connection is idle.
     ///
     /// A legitimate client sends its request within moments, so a flood from one address does not
     /// affect other addresses. Clients that share the flood's address, such as those behind one

@@ -42,8 +42,8 @@ struct Access {
 
 struct Cached {
     client: kube::Client,
-    /// The identity of the CA bundle that the client was built with.
-    from: Option<FileIdentity>,
+    /// The identity of the CA bundle that the client was built with, or `None` if it was unknown.
+    built_from: Option<FileIdentity>,
 }
 
 impl ManagementAccess {
@@ -64,8 +64,8 @@ impl ManagementAccess {
         let token = self.credentials.join("token");
 
         // The identity is read first, so that a bundle that is replaced meanwhile is loaded again.
-        let from = FileIdentity::of(&authority);
-        let cached = Mutex::new(Cached { client: bearer_client(&server, &authority, &token)?, from });
+        let built_from = FileIdentity::of(&authority);
+        let cached = Mutex::new(Cached { client: bearer_client(&server, &authority, &token)?, built_from });
         let access = Access { authority, token, cached, breaker: Mutex::default(), created: Instant::now() };
         Ok(ManagementApi { access: Arc::new(access), namespace, server })
     }
@@ -89,10 +89,12 @@ impl ManagementApi {
         // A panic under the lock leaves the old client in place, which is still valid.
         let mut cached = access.cached.lock().unwrap_or_else(PoisonError::into_inner);
 
+        // While the bundle is missing, the old client stays in use.
         let current = FileIdentity::of(&access.authority);
-        if current.is_some() && current != cached.from {
+        let is_bundle_replaced = current.is_some() && current != cached.built_from;
+        if is_bundle_replaced {
             match bearer_client(&self.server, &access.authority, &access.token) {
-                Ok(client) => *cached = Cached { client, from: current },
+                Ok(client) => *cached = Cached { client, built_from: current },
                 Err(error) => {
                     tracing::debug!(
                         %error,
@@ -142,6 +144,7 @@ fn read_namespace(path: &Path) -> Result<String, ManagementError> {
     Ok(namespace)
 }
 
+/// Builds the URL from the values of the kubelet's variables. Returns `None` if they are unusable.
 /// `host` is an IP address, or a DNS name with some providers (Gardener, AKS).
 fn from_environment(host: &str, port: &str) -> Option<String> {
     if host.is_empty() {

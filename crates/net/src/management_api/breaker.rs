@@ -22,11 +22,19 @@ const GROWTH: f32 = 1.5;
 
 #[derive(Debug)]
 pub(crate) struct Breaker {
+    /// The number of failures in a row.
     failures: u32,
+    /// When the last of them was recorded, or zero if there is none.
     last_failure: Duration,
     backoff: Backoff,
-    /// The end of the current pause, and the failure that caused it.
-    pause: Option<(Duration, Failure)>,
+    pause: Option<Pause>,
+}
+
+/// A time in which no request is sent.
+#[derive(Debug)]
+struct Pause {
+    until: Duration,
+    cause: Failure,
 }
 
 impl Default for Breaker {
@@ -39,7 +47,7 @@ impl Default for Breaker {
 impl Breaker {
     /// Returns the last failure if no request may be sent `now`.
     pub(crate) fn blocks(&self, now: Duration) -> Option<&Failure> {
-        let (until, cause) = self.pause.as_ref()?;
+        let Pause { until, cause } = self.pause.as_ref()?;
         (now < *until).then_some(cause)
     }
 
@@ -50,14 +58,15 @@ impl Breaker {
 
     /// Records the failure of a request that was `sent` earlier. Concurrent requests count once.
     pub(crate) fn failed(&mut self, sent: Duration, now: Duration, cause: Failure) {
-        if sent < self.last_failure {
+        let overlaps_counted_failure = sent < self.last_failure;
+        if overlaps_counted_failure {
             return;
         }
 
         self.failures = self.failures.saturating_add(1);
         self.last_failure = now;
         if self.failures > TOLERATED_FAILURES {
-            self.pause = Some((now + self.backoff.next_delay(), cause));
+            self.pause = Some(Pause { until: now + self.backoff.next_delay(), cause });
         }
     }
 }

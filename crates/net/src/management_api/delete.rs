@@ -23,6 +23,7 @@ pub async fn is_claim_terminating(api: &ManagementApi, pod: &str) -> Result<bool
 pub async fn delete_pod(api: &ManagementApi, name: &str, uid: &str) -> Result<(), ManagementError> {
     let same_pod = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
     match delete::<Pod>(api, name, &DeleteParams::default().preconditions(same_pod)).await {
+        // A conflict means that the UID precondition failed: another Pod has this name now.
         Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
         result => result,
     }

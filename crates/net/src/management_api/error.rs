@@ -110,12 +110,14 @@ impl ManagementError {
     /// Returns whether the API server is unreachable or overloaded.
     pub(crate) fn is_outage(&self) -> bool {
         match self {
-            // A disruption budget also responds with 429.
+            // A rejected eviction is never an outage: a disruption budget also responds with 429.
             Self::Call { action: EVICT, .. } if self.code().is_some() => false,
             _ => self.code().is_none_or(|code| code == 429 || code >= 500),
         }
     }
 
+    /// Returns the HTTP status of the rejection, or `None` if the API server has not responded with
+    /// one.
     fn code(&self) -> Option<u16> {
         let Self::Call { source, .. } = self else { return None };
         let kube::Error::Api(status) = source.as_ref() else { return None };

@@ -17,10 +17,13 @@ use crate::management_api::{ManagementApi, ManagementError};
 const WATCH_TIMEOUT: Duration = Duration::from_secs(240);
 /// How much longer than the server the client waits.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
-/// Watches from the current state. The first event is the object, if it exists by then. The
-/// object's own resource version would be rejected as too old after an API server has restarted.
+/// The resource version for a watch from the current state. The first event is the object, if
+/// it exists by then. The object's own resource version would be rejected as too old after an API
+/// server has restarted.
 const FROM_NOW: &str = "";
-/// An object that a new watch has not reported in this time may have been deleted just before.
+/// How long a new watch may take to report an object that is believed to exist. A deletion just
+/// before the watch causes no event, so after this time the watch ends and the object is read
+/// again.
 const FIRST_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Only a watch that has lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(30);
@@ -70,7 +73,9 @@ pub async fn follow<K: Object>(api: &ManagementApi, name: &str, mut on_update: i
     }
 }
 
-/// Returns when a watch ends early. One that ran its full time is renewed without another read.
+/// Watches the object until a watch fails or ends early, after which the caller must read it again.
+/// A watch that ran its full time is renewed without a read. `exists` is the result of the last
+/// read.
 async fn keep_watching<K: Object>(
     api: &ManagementApi,
     name: &str,
@@ -98,7 +103,7 @@ pub async fn follow_all<K: Object>(
     mut on_update: impl FnMut(Result<&BTreeMap<String, K>, ManagementError>),
 ) -> ! {
     let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
-    let mut forbidden = Backoff::new(Duration::from_secs(1), FORBIDDEN_RETRY);
+    let mut forbidden_backoff = Backoff::new(Duration::from_secs(1), FORBIDDEN_RETRY);
 
     loop {
         let began = Instant::now();
@@ -111,12 +116,13 @@ pub async fn follow_all<K: Object>(
         if let Some(error) = error {
             on_update(Err(error));
         }
-        let pause = if is_forbidden { forbidden.next_delay() } else { backoff.next_delay() };
+        let pause = if is_forbidden { forbidden_backoff.next_delay() } else { backoff.next_delay() };
         tokio::time::sleep(pause).await;
     }
 }
 
-/// Returns when a watch ends early. One that ran its full time is renewed without another list.
+/// Lists the objects, and then watches them until a watch fails or ends early. A watch that ran its
+/// full time is renewed without another list.
 async fn list_and_watch<K: Object>(
     api: &ManagementApi,
     labels: &str,
@@ -180,6 +186,10 @@ async fn watch<K: Object>(
 }
 
 /// Runs one watch from a resource version. It ends early if no object arrives in `first_within`.
+///
+/// Fails only if the watch cannot be started. A broken or silent stream just ends the watch,
+/// because the callers read the current state again after an early end.
+///
 /// The request timeout covers only the response headers, which an API server sends immediately.
 async fn watch_events<K: Object>(
     api: &ManagementApi,
@@ -203,6 +213,7 @@ async fn watch_events<K: Object>(
             // The server is shutting down, for example.
             WatchEvent::Error(_) => break,
             WatchEvent::Bookmark(_) => {}
+            // An object has arrived, so `first_within` no longer applies.
             _ => deadline = end,
         }
         on_event(event);

@@ -109,7 +109,8 @@ pub async fn merge_patch<K: Object>(
     with_timeout::<K, _>("patch", api, name, call).await
 }
 
-/// Sends a request, unless the circuit breaker blocks it.
+/// Sends a request with [`REQUEST_TIMEOUT`], unless the circuit breaker blocks it. `action` and
+/// `name` describe the request in errors.
 pub(crate) async fn with_timeout<K: Object, T>(
     action: &'static str,
     api: &ManagementApi,
@@ -124,6 +125,7 @@ pub(crate) async fn with_timeout<K: Object, T>(
 
     let mut request = InFlight { api, sent: api.now(), answered: false };
     let Ok(answer) = tokio::time::timeout(REQUEST_TIMEOUT, call).await else {
+        // Dropping `request` reports this failure to the breaker.
         return Err(ManagementError::Timeout { action, object: object(), limit: REQUEST_TIMEOUT });
     };
 
@@ -141,6 +143,7 @@ struct InFlight<'a> {
 }
 
 impl InFlight<'_> {
+    /// Reports the result. An error that is no outage, such as 404, shows a working API server.
     fn record(&mut self, error: Option<&ManagementError>) {
         self.answered = true;
         match error.filter(|error| error.is_outage()) {

@@ -32,9 +32,9 @@ where
     let mut warned_at: Option<Instant> = None;
 
     loop {
-        if permits.available_permits() == 0
-            && warned_at.is_none_or(|at| at.elapsed() >= FULL_WARNING_INTERVAL)
-        {
+        let is_full = permits.available_permits() == 0;
+        let has_warned_recently = warned_at.is_some_and(|at| at.elapsed() < FULL_WARNING_INTERVAL);
+        if is_full && !has_warned_recently {
             warned_at = Some(Instant::now());
             tracing::warn!("connection limit reached; new connections wait until others close. {remedy}");
         }

@@ -18,6 +18,7 @@ use crate::proxy::usage::Usage;
 #[derive(Debug)]
 pub(crate) struct ConnectFailures {
     pub(crate) usage: Rc<Usage>,
+    /// The backends that have refused a connection, and have accepted none since.
     refusing: watch::Sender<BTreeSet<SocketAddr>>,
     close_after: Option<Duration>,
     /// Whether an idle connection to a dead machine fails within seconds.
@@ -25,7 +26,8 @@ pub(crate) struct ConnectFailures {
 }
 
 impl ConnectFailures {
-    /// Connections to a terminating backend are closed after they are idle for `close_after`.
+    /// Connections to a terminating backend are closed after they are idle for `close_after`. With
+    /// `None`, they stay open.
     pub(crate) fn new(usage: Rc<Usage>, close_after: Option<Duration>) -> Self {
         Self { usage, refusing: watch::Sender::default(), close_after, fast_keepalive: true }
     }
@@ -35,7 +37,7 @@ impl ConnectFailures {
     }
 
     pub(crate) fn refused(&self, backend: SocketAddr, error: &io::Error) {
-        // Other errors point to the network rather than to the backend.
+        // Only a refusal shows that the backend is terminating. Other errors point to the network.
         if error.kind() == io::ErrorKind::ConnectionRefused {
             self.refusing.send_if_modified(|refusing| refusing.insert(backend));
         }

@@ -33,8 +33,9 @@ const BUFFER_BYTES: usize = 32 * 1024;
 /// Timeout for connecting to a backend. Connecting takes one round trip, unless the backend's
 /// machine is down or its backlog is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The idle timeout for connections to a terminating backend that is slow. A write waits for about three
-/// flushes, and etcd replaces a leader whose flushes take a second.
+/// The idle timeout for connections to a terminating backend that is slow. It covers the slowest
+/// etcd write: that waits for about three disk flushes, and etcd replaces a leader whose flushes
+/// take a second.
 const SLOW_DRAIN_IDLE: Duration = Duration::from_secs(3);
 /// TCP keepalive for clients. It frees the connections of a client whose machine died.
 const CLIENT_KEEPALIVE: TcpKeepalive = TcpKeepalive { idle_seconds: 30, interval_seconds: 10, probes: 3 };
@@ -55,6 +56,13 @@ struct TcpKeepalive {
     idle_seconds: u32,
     interval_seconds: u32,
     probes: u32,
+}
+
+/// The backends that a new connection may try now.
+struct Candidates {
+    addresses: Vec<SocketAddr>,
+    /// The pause before the next attempt. With `None`, only a change of the routing causes one.
+    retry_after: Option<Duration>,
 }
 
 /// Chooses round-robin among the usable backends that were not tried yet.
@@ -144,7 +152,8 @@ async fn until_drained(
     }
 }
 
-/// Connects to a usable backend, waiting for one if necessary.
+/// Connects to a usable backend, waiting for one if necessary. Returns `None` after
+/// [`BACKEND_WAIT`], or if the routing is no longer updated.
 async fn connect(
     backends: &mut RoutingReceiver,
     sequence: usize,
@@ -154,20 +163,22 @@ async fn connect(
     let deadline = began + BACKEND_WAIT;
     loop {
         let needs_leader = began.elapsed() < LEADER_WAIT;
-        let (candidates, retry_after) = candidates(&backends.borrow_and_update(), needs_leader);
-        if let Some((backend, stream)) =
-            connect_to_any(&candidates, &mut Vec::new(), sequence, failures).await
-        {
+        let Candidates { addresses, retry_after } = candidates(&backends.borrow_and_update(), needs_leader);
+        let mut tried = Vec::new();
+        if let Some((backend, stream)) = connect_to_any(&addresses, &mut tried, sequence, failures).await {
             set_user_timeout(&stream, BACKEND_USER_TIMEOUT_MS);
             return Some((backend, stream));
         }
 
         // There was no candidate, or every attempt failed. Wait for the routing to change.
         let until = retry_after.map_or(deadline, |pause| deadline.min(Instant::now() + pause));
-        match tokio::time::timeout_at(until, backends.changed()).await {
-            Ok(Ok(())) => {}
-            Err(_) if Instant::now() < deadline => {}
-            Ok(Err(_)) | Err(_) => return None,
+        let tries_again = match tokio::time::timeout_at(until, backends.changed()).await {
+            Ok(Ok(())) => true,
+            Ok(Err(_sender_gone)) => false,
+            Err(_elapsed) => Instant::now() < deadline,
+        };
+        if !tries_again {
+            return None;
         }
     }
 }
@@ -201,6 +212,7 @@ pub(crate) async fn connect_to_any(
     None
 }
 
+/// Resolves when the routing says that the connections to `address` must be closed.
 pub(crate) async fn until_lost(backends: &mut RoutingReceiver, address: SocketAddr) {
     if backends.wait_for(|routing| routing.lost.contains(&address)).await.is_err() {
         // The sender is gone, which says nothing about this backend.
@@ -208,12 +220,14 @@ pub(crate) async fn until_lost(backends: &mut RoutingReceiver, address: SocketAd
     }
 }
 
-/// Returns the backends to try now, and when to retry even if the routing does not change.
-fn candidates(routing: &Routing, needs_leader: bool) -> (Vec<SocketAddr>, Option<Duration>) {
+/// Returns the backends to try now. While `needs_leader`, a follower is not accepted in place of a
+/// leader that is known or expected.
+fn candidates(routing: &Routing, needs_leader: bool) -> Candidates {
+    let retry_after = Some(LEADER_RETRY_INTERVAL);
     match routing.preference {
-        Preference::Leader(leader) if needs_leader => (vec![leader], Some(LEADER_RETRY_INTERVAL)),
-        Preference::NextLeader if needs_leader => (Vec::new(), Some(LEADER_RETRY_INTERVAL)),
-        _ => (routing.usable.clone(), None),
+        Preference::Leader(leader) if needs_leader => Candidates { addresses: vec![leader], retry_after },
+        Preference::NextLeader if needs_leader => Candidates { addresses: Vec::new(), retry_after },
+        _ => Candidates { addresses: routing.usable.clone(), retry_after: None },
     }
 }
 

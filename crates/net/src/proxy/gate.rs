@@ -121,8 +121,10 @@ async fn accept(listener: TcpListener, shared: Rc<Shared>, on_timeout: Rc<dyn Fn
 }
 
 impl Shared {
+    /// Handles one connection: counts it, holds it until the gate is open, and then forwards it.
     async fn serve(&self, mut client: TcpStream, peer: IpAddr, on_timeout: &dyn Fn()) -> io::Result<()> {
         let Ok(hello) = timeout(SILENCE_TIMEOUT, client_hello::read(&mut client)).await? else {
+            // This is no TLS client, so it neither counts nor reaches the server.
             return Ok(());
         };
 
@@ -147,8 +149,10 @@ impl Shared {
         let mut server = TcpStream::connect(self.server).await?;
         keep_alive_slowly(&client);
         server.set_nodelay(true)?;
+        // The gate has consumed the `ClientHello`, which the server still needs.
         server.write_all(&hello.bytes).await?;
         drop(hello);
+
         relay(&mut client, &mut server).await
     }
 }
@@ -185,6 +189,7 @@ struct Counted<'a> {
     count: Count,
 }
 
+/// Selects one of the counts in [`Clients`].
 type Count = fn(&mut Clients) -> &mut usize;
 
 impl<'a> Counted<'a> {

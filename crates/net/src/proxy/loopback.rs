@@ -39,7 +39,10 @@ impl Proxy {
         let monitor = Monitor::start(kind, backends, disconnect_after, report);
         let mut failures = ConnectFailures::new(Rc::clone(&monitor.usage), disconnect_after.terminating);
         failures.fast_keepalive = B::FAST_KEEPALIVE;
-        let forwarding = serve_with(listener, monitor.routing.clone(), CancellationToken::new(), failures);
+
+        // Dropping the proxy aborts the task, so it needs no other way to stop.
+        let never_canceled = CancellationToken::new();
+        let forwarding = serve_with(listener, monitor.routing.clone(), never_canceled, failures);
 
         Ok(Self {
             address,

@@ -33,7 +33,8 @@ pub trait Backends {
     /// The state that is reused between probes of a backend.
     type Connection;
 
-    /// Whether connections are short and go to all backends in turn, so that none is a spare.
+    /// Whether connections are short and go to all backends in turn. All backends then count as in
+    /// use, so none is probed less often for having no connection.
     const USES_ALL: bool = false;
     /// Whether the kernel closes an idle connection to a dead machine within 5 s instead of a minute. That
     /// costs each connection a packet every 2 s.
@@ -110,21 +111,27 @@ impl Monitor {
     }
 }
 
+/// The state of the monitor's task. It runs the lookups and probes, and feeds their results to the
+/// pool.
 struct Driver<B: Backends> {
     kind: &'static str,
+    /// The origin of the pool's times.
     began: Instant,
     pool: Pool,
     targets: BTreeMap<SocketAddr, Target<B>>,
     /// The backends to which a client's connection has failed, until a probe has learned of it.
     doubted: BTreeSet<SocketAddr>,
+    /// Why the last lookup has failed, if it has.
     lookup_error: Option<String>,
     usage: Rc<Usage>,
     routing: watch::Sender<Routing>,
     summary: watch::Sender<String>,
 }
 
+/// A backend that is being probed.
 struct Target<B: Backends> {
     backend: Rc<B::Backend>,
+    /// What the last probe has left for the next one.
     connection: Option<B::Connection>,
     probe: Option<AbortHandle>,
     log: ProbeLog,
@@ -154,7 +161,8 @@ impl<B: Backends> Driver<B> {
             let now = self.began.elapsed();
             self.pool.last_received = usage.last_received(self.began);
 
-            if has_ticked || backends.until_needed().now_or_never().is_some() {
+            // Probes start only while the proxy has a client. A tick has already waited for one.
+            if has_ticked || is_needed_now(backends) {
                 for address in self.pool.advance(now) {
                     if let Some(probe) = self.start_probe(backends, address) {
                         probes.push(probe);
@@ -166,7 +174,8 @@ impl<B: Backends> Driver<B> {
 
             let deadline = OptionFuture::from(self.pool.wakes_at(now).map(|at| sleep_until(self.began + at)));
             tokio::select! {
-                // A process that wakes late reads the responses before it finds them overdue.
+                // Results come before deadlines. Otherwise a process that was not scheduled for a
+                // while would find probes overdue whose responses have already arrived.
                 biased;
                 Some(result) = probes.next() => {
                     // The probe of a backend that is gone was aborted, and has no result.
@@ -188,7 +197,8 @@ impl<B: Backends> Driver<B> {
         }
     }
 
-    /// Returns the probe of `address`, which the caller must poll.
+    /// Returns the probe of `address`, which the caller must poll, or `None` for an unknown
+    /// address.
     fn start_probe<'a>(
         &mut self,
         backends: &'a B,
@@ -231,8 +241,8 @@ impl<B: Backends> Driver<B> {
             }
             // Keep probing the known backends. A DNS outage must not remove any.
             Err(why) if self.lookup_error.as_ref() != Some(&why) => {
-                // A Service has no address during an install. If that harms the child, it loses its
-                // readiness.
+                // This is no warning, because a Service has no address during an install. If the
+                // child is harmed, its loss of readiness is logged.
                 tracing::info!(error = why, "cannot look up the {}s", self.kind);
                 self.lookup_error = Some(why);
             }
@@ -243,9 +253,11 @@ impl<B: Backends> Driver<B> {
     fn remove_missing_targets(&mut self, resolved: &Resolved<B::Backend>) {
         self.targets.retain(|address, target| {
             // A backend with connections is still probed, because it may die without closing them.
-            let stays = self.pool.last_received.contains_key(address)
-                || resolved.unanswered.contains(&target.backend)
-                || resolved.replicas.iter().any(|(listed, _)| listed == address);
+            let has_connections = self.pool.has_connections(*address);
+            let lookup_timed_out = resolved.unanswered.contains(&target.backend);
+            let is_listed = resolved.replicas.iter().any(|(listed, _)| listed == address);
+
+            let stays = has_connections || lookup_timed_out || is_listed;
             if !stays && let Some(probe) = &target.probe {
                 probe.abort();
             }
@@ -274,17 +286,19 @@ impl<B: Backends> Driver<B> {
 
         let now = self.began.elapsed();
         if target.log.observe(&state, now) {
-            // Backends fail during every install and rollout. If that harms the child, it loses its
-            // readiness.
+            // This is no warning, because backends fail during every install and rollout. If the
+            // child is harmed, its loss of readiness is logged.
             tracing::info!("{} {address} {state}", self.kind);
         }
         self.pool.record_probe(address, state, now);
     }
 
+    /// Publishes the routing and the summary, each only if it has changed.
     fn publish(&self, now: Duration, report: impl Fn(&str)) {
         let routing = self.pool.routing(now);
-        for address in routing.lost.iter().filter(|it| self.pool.last_received.contains_key(it)) {
-            if !self.routing.borrow().lost.contains(address) {
+        for address in &routing.lost {
+            let is_newly_lost = !self.routing.borrow().lost.contains(address);
+            if is_newly_lost && self.pool.has_connections(*address) {
                 tracing::warn!(
                     "closing the connections to {} {address}, which has failed; others serve",
                     self.kind
@@ -304,6 +318,12 @@ impl<B: Backends> Driver<B> {
     }
 }
 
+/// Returns whether the proxy has a client, without waiting for one.
+fn is_needed_now(backends: &impl Backends) -> bool {
+    backends.until_needed().now_or_never().is_some()
+}
+
+/// Waits for the next regular probe, and then until the proxy has a client.
 async fn tick(backends: &impl Backends) {
     next_tick(PROBE_INTERVAL).await;
     backends.until_needed().await;
@@ -323,6 +343,7 @@ async fn next_lookup<B: Backends>(
     (resolve(backends).await, hints)
 }
 
+/// Waits for the next probe tick and, while a backend serves, also for the slower spare tick.
 async fn until_lookup_is_due(backends: &impl Backends, mut routing: watch::Receiver<Routing>) {
     tick(backends).await;
     tokio::select! {

@@ -17,8 +17,8 @@ pub const PROMPT_WITHIN: Duration = Duration::from_millis(500);
 const OVERDUE_AFTER: Duration = PROMPT_WITHIN.saturating_mul(3);
 /// The same for a leader that is not slow. Its followers start an election after this time.
 const LEADER_OVERDUE_AFTER: Duration = Duration::from_secs(1);
-/// How long a slow backend may fail while it answers its clients. After that, a controller has lost
-/// its Lease.
+/// How long a slow backend may fail while it answers its clients. Waiting longer is of no use,
+/// because a controller has lost its Lease by then.
 const SLOW_TIMEOUT: Duration = LeaseTimings::UPSTREAM.renew_deadline;
 /// A backend is slow if two probes have passed late within this time. An election delays only one.
 const SLOW_WINDOW: Duration = SLOW_TIMEOUT.saturating_mul(3);
@@ -86,15 +86,19 @@ impl Backend {
         matches!(self.state, Some(BackendState::Unresponsive(_)))
     }
 
+    /// Returns whether two probes have passed late within [`SLOW_WINDOW`].
     fn is_slow(&self, now: Duration) -> bool {
-        self.late_passes[0].is_some_and(|at| now < at + SLOW_WINDOW)
+        let [earlier_late_pass, _] = self.late_passes;
+        earlier_late_pass.is_some_and(|at| now < at + SLOW_WINDOW)
     }
 
+    /// Returns whether the backend is not known to serve, or its open probe is late.
     fn is_in_doubt(&self, now: Duration) -> bool {
         !self.serves() || (self.is_probing && now >= self.probed_at + PROMPT_WITHIN)
     }
 
-    /// Returns when the open probe makes this backend unresponsive.
+    /// Returns when the open probe makes this backend unresponsive. Returns `None` if no probe is
+    /// open, or if the backend already is unresponsive.
     fn overdue_at(&self, now: Duration) -> Option<Duration> {
         if !self.is_probing || self.is_unresponsive() {
             return None;
@@ -117,8 +121,8 @@ impl Backend {
             && self.ended_at <= self.probed_at + PROMPT_WITHIN
     }
 
-    /// Records a probe that has passed. A failure that has lasted for `timeout` was an
-    /// interruption.
+    /// Records a probe that has passed. If it ends a failure that has lasted for `timeout`,
+    /// `working_since` starts again.
     fn record_pass(&mut self, state: &BackendState, timeout: Duration, now: Duration) {
         let is_prompt = *state != BackendState::Slow && now <= self.probed_at + PROMPT_WITHIN;
         if is_prompt {
@@ -153,11 +157,12 @@ impl Backend {
 
 /// A failing backend, and how long another one must do better to take its connections.
 struct Failing {
+    /// The start of the failure.
     since: Duration,
     was_leader: bool,
     /// The timeout if the other backend is prompt.
     against_prompt: Duration,
-    /// The timeout if the other backend only works.
+    /// The timeout if the other backend passes its probes, but not promptly.
     against_slow: Duration,
 }
 
@@ -168,8 +173,9 @@ impl Failing {
             other.prompt_since.is_some_and(|from| self.overlaps(from, other.passed_at, self.against_prompt));
         let has_worked = self.overlaps(other.working_since, other.passed_at, self.against_slow);
 
-        // A leader's failure stalls the others, so their election is the evidence. After a long
-        // stall, the old leader may be about to recover too.
+        // A leader's failure stalls the others, so they cannot pass their probes throughout. That
+        // one of them was elected counts instead. It must have worked for a while, because after a
+        // long stall of all members, the old leader may be about to recover too.
         let is_successor = self.was_leader && other.leads() && now >= other.working_since + OVERDUE_AFTER;
 
         was_prompt || has_worked || (is_successor && self.overlaps(self.since, now, self.against_prompt))
@@ -178,7 +184,8 @@ impl Failing {
     /// Returns whether the failure covers at least `length` of the time between `from` and `to`.
     fn overlaps(&self, from: Duration, to: Duration, length: Duration) -> bool {
         // The probes of two backends start on the same ticks, but not at the same instant.
-        to + SEARCH_INTERVAL >= from.max(self.since) + length
+        let tolerance = SEARCH_INTERVAL;
+        to + tolerance >= from.max(self.since) + length
     }
 }
 
@@ -212,7 +219,8 @@ impl Pool {
     ///
     /// Call this after each observation, once per [`health::PROBE_INTERVAL`], and at [`Self::wakes_at`].
     pub(crate) fn advance(&mut self, now: Duration) -> Vec<SocketAddr> {
-        for address in self.select(|_, it| it.overdue_at(now).is_some_and(|at| now >= at)) {
+        let overdue = self.select(|_, it| it.overdue_at(now).is_some_and(|at| now >= at));
+        for address in overdue {
             self.set_state(address, BackendState::Unresponsive("its probe is overdue".to_owned()), now);
         }
 
@@ -225,7 +233,7 @@ impl Pool {
         due
     }
 
-    /// Returns the next moment that cannot wait for the regular tick.
+    /// Returns when [`Self::advance`] must next be called apart from the regular ticks, if ever.
     pub(crate) fn wakes_at(&self, now: Duration) -> Option<Duration> {
         let backends = self.known.iter().flat_map(|(address, it)| self.deadlines(*address, it, now));
         let end_of_leader_wait = self.leaderless.map(|it| it.until);
@@ -240,6 +248,8 @@ impl Pool {
         [urgent_probe, late_at, backend.overdue_at(now), self.replaced_at(address, backend, now)]
     }
 
+    /// Returns when the next probe is due, or `None` while one is open. A new backend is due at
+    /// once.
     fn next_probe(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Option<Duration> {
         if backend.is_probing {
             return None;
@@ -253,33 +263,36 @@ impl Pool {
         Some(due.max(backend.ended_at + SEARCH_INTERVAL))
     }
 
-    /// Returns the time between the starts of two probes. Lateness never shortens it below the
-    /// interval of a healthy backend, except during the search for a leader.
+    /// Returns the time between the starts of two probes. A backend that responds late is never
+    /// probed more often than a healthy one, except during the search for a leader.
     fn interval(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Duration {
         if self.awaits_leader(now) {
             return SEARCH_INTERVAL;
         }
 
         match backend.failing_since {
+            // The probes have passed so far, but a client has just seen a failure.
             None if backend.connection_failed => SEARCH_INTERVAL,
             None if self.is_spare(address, backend) && !self.may_fail_over(now) => health::SPARE_INTERVAL,
             // The clients wait for this start. The interval grows, because a start can take minutes.
             Some(since) if backend.is_starting() && !self.any_serving() => {
                 (now.saturating_sub(since) / 16).clamp(2 * SEARCH_INTERVAL, health::PROBE_INTERVAL)
             }
+            // The backend is slow, and its last probe shows no recovery.
             _ if backend.is_slow(now) && backend.prompt_since.is_none() => 2 * health::PROBE_INTERVAL,
             _ => health::PROBE_INTERVAL,
         }
     }
 
-    /// No failover depends on an unused backend, or on the only one.
+    /// Returns whether the backend may be probed rarely, because no failover depends on it: it is
+    /// unused, or it is the only one.
     fn is_spare(&self, address: SocketAddr, backend: &Backend) -> bool {
         let is_only_one = self.known.len() == 1 && !self.uses_all;
         is_only_one || !self.is_in_use(address, backend)
     }
 
-    /// Returns whether a backend is in doubt, and is neither known to be just slow nor already
-    /// lost.
+    /// Returns whether connections may soon have to move: a backend is in doubt, and is neither
+    /// known to be just slow nor already lost.
     fn may_fail_over(&self, now: Duration) -> bool {
         self.known.iter().any(|(address, backend)| {
             let is_just_slow = backend.serves() && backend.is_slow(now);
@@ -302,7 +315,8 @@ impl Pool {
         if state.serves() {
             backend.record_pass(&state, self.disconnect_after.unresponsive, now);
         } else {
-            backend.record_failure(&state, self.disconnect_after.not_serving.is_none());
+            let may_drain = self.disconnect_after.not_serving.is_none();
+            backend.record_failure(&state, may_drain);
         }
         backend.state = Some(state);
 
@@ -359,6 +373,8 @@ impl Pool {
 
     /// Returns when to leave a former leader that sends nothing while another backend leads. That election
     /// shows that the peers have lost it too, so its timeout need not pass.
+    ///
+    /// Returns `None` if this rule does not apply (`docs/design/etcd.md#leader-connections`).
     fn replaced_at(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Option<Duration> {
         let is_overdue = backend.is_probing && backend.is_unresponsive();
         if !backend.was_leader || !is_overdue || backend.is_slow(now) {
@@ -367,7 +383,8 @@ impl Pool {
         let successor = self.known.values().find(|it| it.leads())?;
 
         // A member that waits for its disk or for an election still acknowledges its clients' requests.
-        let last_received = self.last_received.get(&address).copied().unwrap_or_default();
+        // Without open connections, the silence counts from the start of the probe.
+        let last_received = self.last_received.get(&address).copied().unwrap_or(backend.probed_at);
         let is_silent_at = backend.probed_at.max(last_received) + LEADER_OVERDUE_AFTER;
 
         // After an ordinary election, all members respond at about the same time.
@@ -390,7 +407,8 @@ impl Pool {
         self.known.values().any(|other| other.serves() && failing.loses_to(other, now))
     }
 
-    /// Returns `None` unless the backend fails in a way that can close its connections.
+    /// Returns the timeouts of a failing backend. Returns `None` if it passes its probes, or if it
+    /// only reports that it is not serving and this proxy lets such backends drain.
     fn failing(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Option<Failing> {
         let since = backend.failing_since?;
         let DisconnectAfter { unresponsive, not_serving, terminating } = self.disconnect_after;
@@ -398,13 +416,16 @@ impl Pool {
 
         // A stopping etcd rejects probes for up to 7 s, while it finishes its clients' requests.
         let may_be_stopping = terminating.is_some() && !backend.is_unresponsive();
+        // A slow or stopping backend gets more time, unless it has stopped answering its clients.
         let is_excused = (backend.is_slow(now) || may_be_stopping) && !self.is_silent(address, timeout, now);
+        // A backend that is not prompt either is a quick replacement only for one that has stalled.
+        let has_stalled = self.is_silent(address, health::STALL, now);
 
         Some(Failing {
             since,
             was_leader: backend.was_leader,
             against_prompt: if is_excused { SLOW_TIMEOUT } else { timeout },
-            against_slow: if self.is_silent(address, health::STALL, now) { timeout } else { SLOW_TIMEOUT },
+            against_slow: if has_stalled { timeout } else { SLOW_TIMEOUT },
         })
     }
 
@@ -413,17 +434,25 @@ impl Pool {
         self.last_received.get(&address).is_some_and(|at| now >= *at + time)
     }
 
-    fn is_in_use(&self, address: SocketAddr, backend: &Backend) -> bool {
-        self.uses_all || backend.leads() || self.last_received.contains_key(&address)
+    /// Returns whether a client has an open connection to this backend.
+    pub(crate) fn has_connections(&self, address: SocketAddr) -> bool {
+        self.last_received.contains_key(&address)
     }
 
-    /// The wait is bounded, because the leader may be unreachable from here.
+    fn is_in_use(&self, address: SocketAddr, backend: &Backend) -> bool {
+        self.uses_all || backend.leads() || self.has_connections(address)
+    }
+
+    /// Returns whether new connections wait for the next leader. The wait is bounded, because the
+    /// leader may be unreachable from here.
     fn awaits_leader(&self, now: Duration) -> bool {
         let Some(Leaderless { former_leader, until }) = self.leaderless else { return false };
 
-        // Followers that serve steadily have a leader, so no election is coming.
+        // Once the former leader is lost, the followers have served steadily. They have a leader
+        // then, so no election is coming.
         let former = self.known.get(&former_leader);
-        now < until && !former.is_some_and(|it| self.is_lost(former_leader, it, now))
+        let is_former_lost = former.is_some_and(|it| self.is_lost(former_leader, it, now));
+        now < until && !is_former_lost
     }
 
     fn leader(&self) -> Option<SocketAddr> {

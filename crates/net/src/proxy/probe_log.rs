@@ -8,27 +8,36 @@ use crate::proxy::routing::BackendState;
 /// every probe.
 const ERROR_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The last logged state of one backend, and when it was logged.
+/// Remembers what was last logged about one backend.
 #[derive(Debug, Default)]
-pub(crate) struct ProbeLog(Option<(BackendState, Duration)>);
+pub(crate) struct ProbeLog {
+    last: Option<Logged>,
+}
+
+#[derive(Debug)]
+struct Logged {
+    state: BackendState,
+    at: Duration,
+}
 
 impl ProbeLog {
     /// Returns whether to log `state`, which is the result of a probe at `now`.
     pub(crate) fn observe(&mut self, state: &BackendState, now: Duration) -> bool {
         let is_new = self.is_new(state, now);
         if is_new {
-            self.0 = Some((state.clone(), now));
+            self.last = Some(Logged { state: state.clone(), at: now });
         }
         is_new
     }
 
     fn is_new(&self, state: &BackendState, now: Duration) -> bool {
-        let Some((logged, at)) = &self.0 else { return true };
+        let Some(Logged { state: logged, at }) = &self.last else { return true };
         if logged.serves() != state.serves() {
             return true;
         }
 
-        // A backend that is starting refuses connections. The error that keeps it from serving comes later.
+        // A changed error is logged too. The first one may only be the refused connection of a
+        // backend that is starting, and the error that keeps it from serving comes later.
         !state.serves() && state != logged && now.saturating_sub(*at) >= ERROR_INTERVAL
     }
 }

@@ -12,14 +12,16 @@ use tokio::time::Instant;
 /// The open and the failed connections to the backends.
 #[derive(Debug, Default)]
 pub struct Usage {
+    /// When each backend last sent anything. Its connections share the cell, so the reference dies
+    /// with the last of them.
     open: RefCell<BTreeMap<SocketAddr, Weak<Cell<Instant>>>>,
     failed: RefCell<BTreeSet<SocketAddr>>,
     has_failed: Notify,
 }
 
 impl Usage {
-    /// Counts `backend` as in use until the result is dropped. The caller sets the result whenever the
-    /// backend sends something.
+    /// Counts `backend` as in use until the result is dropped. The caller stores the current time
+    /// in the result whenever the backend sends something.
     pub fn connected(&self, backend: SocketAddr) -> Rc<Cell<Instant>> {
         let mut open = self.open.borrow_mut();
         open.retain(|_, it| it.strong_count() > 0);

@@ -22,6 +22,7 @@ pub struct ProxyWatch {
 
 impl ProxyWatch {
     pub(crate) fn new(routing: watch::Receiver<Routing>, summary: watch::Receiver<String>) -> Self {
+        // The count starts at its limit, so that the first check is a real one.
         Self { routing, summary, skipped: SKIPPED_CHECKS }
     }
 

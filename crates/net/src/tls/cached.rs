@@ -9,6 +9,7 @@ use base_fs::{FileChanges, FileIdentity};
 pub struct CachedClient<C> {
     /// The cached client.
     pub client: C,
+    /// One entry per file. It is `None` for a file that could not be examined.
     made_from: Vec<Option<FileIdentity>>,
     changes: FileChanges,
 }
@@ -31,6 +32,7 @@ impl<C> CachedClient<C> {
         let made_from: Vec<_> = files.iter().map(|file| FileIdentity::of(file)).collect();
         match cached {
             Some(cached) if cached.made_from == made_from => Ok(cached),
+            // A new `FileChanges` starts as changed, so the next call compares the files again.
             _ => Ok(Self { client: make().await?, made_from, changes: FileChanges::default() }),
         }
     }

@@ -113,7 +113,8 @@ fn client(
     let client =
         client_with_keepalive(&configuration, Some(user_timeout)).map_err(|error| failed(Box::new(error)))?;
 
-    // A handshake for another name can fail because of that name alone.
+    // With a `server_name`, the handshake can fail because of that name alone. Such an error must
+    // not be reported as an API server that cannot be reached.
     Ok(if server_name.is_some() { client } else { name_connection_errors(client, server.to_owned()) })
 }
 
@@ -139,6 +140,7 @@ pub(crate) struct ConnectionError {
     source: tower::BoxError,
 }
 
+/// Returns a client that wraps each failure to connect in a [`ConnectionError`].
 fn name_connection_errors(client: kube::Client, server: String) -> kube::Client {
     let namespace = client.default_namespace().to_owned();
     let send = move |request: http::Request<Body>| {

@@ -46,17 +46,13 @@ pub fn verify_server(chain_pem: &[u8], bundle_pem: &[u8], now: SystemTime) -> Re
 
     let now = UnixTime::since_unix_epoch(now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
     let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms.all;
-    rustls::server::ParsedCertificate::try_from(&chain[0])
-        .and_then(|leaf| {
-            rustls::client::verify_server_cert_signed_by_trust_anchor(
-                &leaf,
-                &roots,
-                &chain[1..],
-                now,
-                algorithms,
-            )
-        })
-        .map_err(|source| TlsError::Rustls { origin: origin.to_owned(), source })
+    let rejected = |source| TlsError::Rustls { origin: origin.to_owned(), source };
+
+    // `certificates` never returns an empty list.
+    let leaf = rustls::server::ParsedCertificate::try_from(&chain[0]).map_err(rejected)?;
+    let intermediates = &chain[1..];
+    rustls::client::verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms)
+        .map_err(rejected)
 }
 
 /// Returns whether a connection has failed because either side rejected the other's certificate. The
@@ -158,6 +154,7 @@ fn http_client_builder(
         .no_proxy())
 }
 
+/// Parses all certificates in `pem`. Fails if there is none, so the result is never empty.
 fn certificates(pem: &[u8], origin: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let failed = |source| TlsError::Pem { origin: origin.to_owned(), wanted: "certificate", source };
     let found: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(failed)?;

@@ -25,7 +25,8 @@ pub struct KeyBundle {
 impl KeyBundle {
     /// Encrypts `data_identity` and the plaintext `keys` to `recipients`.
     pub fn encrypt(recipients: &[Recipient], data_identity: &str, keys: &[u8]) -> Result<Vec<u8>, AgeError> {
-        encrypt(recipients, &[data_identity.as_bytes(), b"\n", &encrypt(recipients, keys)?].concat())
+        let inner_file = encrypt(recipients, keys)?;
+        encrypt(recipients, &[data_identity.as_bytes(), b"\n", &inner_file].concat())
     }
 
     /// Decrypts the outer file with one of the operator's identities.
@@ -50,7 +51,8 @@ impl fmt::Debug for KeyBundle {
 impl Identity {
     /// Returns the post-quantum private key for a secret, uniformly random `seed`, as text.
     pub fn text_from_seed(seed: &[u8; 32]) -> String {
-        // Encoding fails only above 1023 characters.
+        // Encoding fails only above 1023 characters, so the empty default is never returned for 32
+        // bytes.
         bech32::encode_upper::<Bech32>(IDENTITY_PREFIX, seed).unwrap_or_default()
     }
 }

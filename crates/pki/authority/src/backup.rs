@@ -21,7 +21,7 @@ use crate::generate::{FORMAT_VERSION, json};
 use crate::key_set_id::KeySetId;
 use crate::rotation::StoredKeys;
 
-/// The supervisors read no larger record either.
+/// The maximum size of a record file. The supervisors have the same limit.
 const MAX_RECORD_BYTES: u64 = 256 * 1024;
 
 /// The plaintext of the keys in a bundle. It is the same on one machine and in a release.
@@ -37,17 +37,21 @@ pub(crate) struct BundledKeys {
     pub(crate) kubernetes_version: Option<String>,
     /// The content of the settings record, if the control plane has one.
     pub(crate) settings_record: Option<String>,
-    /// Equal in all timelines that restores made of one cluster.
+    /// The age identity that encrypts the backup. A restore keeps it, so it is equal in all timelines
+    /// of one cluster.
     pub(crate) data_identity: String,
 }
 
 impl BundledKeys {
-    /// Takes the key sets `ids` from `later`, unless the first of them is rotated further here. Returns
-    /// whether that is a newer generation.
+    /// Replaces the key sets `ids` with those of `later`, unless `self` has a higher generation.
+    /// Returns whether the generation has risen.
+    ///
+    /// The sets of `ids` are rotated together, so the generation of the first stands for all.
     pub(crate) fn take_rotated(&mut self, later: &mut Self, ids: &[KeySetId]) -> bool {
-        let generation = |keys: &Self| Some(keys.key_sets.get(ids.first()?.name())?.keys.generation);
-        let own = generation(self);
-        let other = generation(later);
+        let Some(first) = ids.first() else { return false };
+        // A missing key set gives `None`, which is lower than every generation.
+        let own = self.generation(*first);
+        let other = later.generation(*first);
         if own > other {
             return false;
         }
@@ -59,13 +63,19 @@ impl BundledKeys {
         }
         own < other
     }
+
+    fn generation(&self, id: KeySetId) -> Option<u64> {
+        self.key_sets.get(id.name()).map(|stored| stored.keys.generation)
+    }
 }
 
 /// Where a record is stored.
 #[derive(Debug)]
 pub(crate) enum RecordLocation {
+    /// No location is configured. The record counts as missing.
     Unknown,
     File(PathBuf),
+    /// The ConfigMap of this name.
     ConfigMap(ManagementApi, String),
 }
 
@@ -113,9 +123,11 @@ pub(crate) struct Bundler {
 }
 
 impl Bundler {
-    /// Fails only for the version record. Rotations wait for the backup of their keys, so the last
-    /// usable settings record stands in for one that is unreadable, damaged or deleted. Its writers
-    /// report that.
+    /// Reads the records for a bundle. Fails only if the version record cannot be read.
+    ///
+    /// If the settings record is unreadable, damaged or deleted, its last usable text is returned. A
+    /// failure would block rotations, which wait for the backup of their keys. The processes that
+    /// write the settings record report such a problem.
     pub(crate) async fn read_records(&self) -> Result<Records, RecordError> {
         let version = self.version_record.read(VERSION_RECORD_KEY).await?;
 
@@ -141,10 +153,7 @@ impl Bundler {
             data_identity: keys.data_identity().to_owned(),
         };
 
-        // The ID covers only the part of the record that etcd's data depends on, and not the Nodes.
-        let recipients: Vec<String> = self.recipients.iter().map(ToString::to_string).collect();
-        let record: Value = records.settings.as_ref().and_then(|text| text.parse().ok()).unwrap_or_default();
-        let bundle_id = sha256_hex(&json(&(&without_record, &record["apiServer"], recipients)));
+        let bundle_id = self.bundle_id(&without_record, records.settings.as_deref());
         let record_id = records.settings.as_ref().map(|text| sha256_hex(text.as_bytes()));
 
         let plaintext = json(&BundledKeys { settings_record: records.settings, ..without_record });
@@ -159,10 +168,20 @@ impl Bundler {
             identity,
         })
     }
+
+    /// Hashes the keys, the recipients and the settings of the API servers, on which etcd's data
+    /// depends. The rest of the settings record is left out, because it changes with the Nodes.
+    fn bundle_id(&self, without_record: &BundledKeys, settings_record: Option<&str>) -> String {
+        let recipients: Vec<String> = self.recipients.iter().map(ToString::to_string).collect();
+        let record: Value = settings_record.and_then(|text| text.parse().ok()).unwrap_or(Value::Null);
+        sha256_hex(&json(&(without_record, &record["apiServer"], recipients)))
+    }
 }
 
-/// Removes the checksum, which a restore computes again, and the elapsed time, whose every update
-/// would make a new bundle. A restored rotation therefore repeats the wait of its stage.
+/// Returns a key set in the form that a bundle stores: without its checksum and its elapsed time.
+///
+/// A restore computes the checksum again. Each update of the elapsed time would make a new bundle.
+/// Without that time, a restored rotation repeats the wait of its stage.
 fn portable(mut stored: StoredKeys) -> StoredKeys {
     stored.checksum = None;
     if let Some(rotation) = &mut stored.rotation {

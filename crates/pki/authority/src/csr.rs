@@ -39,9 +39,7 @@ pub(crate) fn public_key(body: &[u8], contents: &CertificateContents) -> Result<
     };
 
     let key = request.public_key;
-    if PublicKeyData::algorithm(&key) != &PKCS_ECDSA_P256_SHA256
-        || ParsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key.der_bytes()).is_err()
-    {
+    if !is_p256(&key) {
         return Err(CsrError::Key);
     }
 
@@ -49,36 +47,43 @@ pub(crate) fn public_key(body: &[u8], contents: &CertificateContents) -> Result<
     Ok(key)
 }
 
+/// Whether `key` is declared as ECDSA P-256, and its bytes are such a key.
+fn is_p256(key: &PublicKey) -> bool {
+    PublicKeyData::algorithm(key) == &PKCS_ECDSA_P256_SHA256
+        && ParsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key.der_bytes()).is_ok()
+}
+
+/// Fails if the CSR asks for a subject, name or usage that `contents` lacks, or for a CA.
 fn reject_extra_requests(
     asked: &rcgen::CertificateParams,
     contents: &CertificateContents,
 ) -> Result<(), CsrError> {
     for (kind, value) in asked.distinguished_name.iter() {
         let value = text(value);
-        let given = match kind {
+        let allowed = match kind {
             DnType::CommonName => Some(contents.common_name.as_str()),
             DnType::OrganizationName => contents.organization.as_deref(),
             _ => None,
         };
-        if given != Some(value.as_str()) {
+        if allowed != Some(value.as_str()) {
             return Err(CsrError::NotAllowed(format!("the subject {value:?}")));
         }
     }
 
     for name in &asked.subject_alt_names {
-        let known = subject_alt_name(name).is_some_and(|name| contents.names.contains(&name));
-        if !known {
+        let is_allowed = subject_alt_name(name).is_some_and(|name| contents.names.contains(&name));
+        if !is_allowed {
             return Err(CsrError::NotAllowed(format!("the name {name:?}")));
         }
     }
 
     for usage in &asked.extended_key_usages {
-        let given = match usage {
+        let is_allowed = match usage {
             ExtendedKeyUsagePurpose::ServerAuth => contents.usages.contains(&Usage::Server),
             ExtendedKeyUsagePurpose::ClientAuth => contents.usages.contains(&Usage::Client),
             _ => false,
         };
-        if !given {
+        if !is_allowed {
             return Err(CsrError::NotAllowed(format!("the usage {usage:?}")));
         }
     }

@@ -46,7 +46,8 @@ impl AuthorityKeys {
             if let Some(parent) = directory.parent().filter(|parent| !parent.exists()) {
                 create_private_directory(parent)?;
             }
-            if create_directory_once(directory, &generate_files(now, tokens)?)? {
+            let is_first = create_directory_once(directory, &generate_files(now, tokens)?)?;
+            if is_first {
                 origin = Origin::Created;
             }
         }
@@ -77,10 +78,12 @@ impl AuthorityKeys {
 
     /// Detects mixed-up directories: fails if a published bundle has no certificate in common with
     /// its CA. The bundles need not be equal, because a bundle may be one rotation stage behind.
+    ///
+    /// `directory` holds the keys, and `published` is the directory of the trust bundles.
     pub fn check_published(&self, directory: &Path, published: &Path) -> Result<(), StateError> {
         for authority in Authority::ALL {
-            let published = published.join(authority.bundle());
-            let bundle = match read_limited(&published, MAX_FILE_SIZE) {
+            let bundle_path = published.join(authority.bundle());
+            let bundle = match read_limited(&bundle_path, MAX_FILE_SIZE) {
                 Ok(bundle) => bundle,
                 Err(error) if error.is_not_found() => continue,
                 Err(error) => return Err(error.into()),
@@ -91,7 +94,7 @@ impl AuthorityKeys {
             let own = bundle_certificates(self.bundle(authority).as_bytes()).unwrap_or_default();
             if !own.iter().any(|certificate| known.contains(certificate)) {
                 return Err(StateError::Foreign {
-                    published,
+                    published: bundle_path,
                     certificate: directory.join(certificate_file(authority)),
                 });
             }
@@ -135,7 +138,8 @@ fn read_set(
         .map_err(|error| StateError::Damaged { path: directory.join(&name), reason: error.to_string() })
 }
 
-/// Reads and verifies a file that has a checksum. Returns `None` if it has no checksum.
+/// Reads and verifies a file that has a checksum. Returns `None` if it has no checksum or cannot be
+/// parsed. The caller then checks the file against the manifest, or reports it as damaged.
 fn read_checksummed(
     directory: &Path,
     manifest_hash: &str,
@@ -222,6 +226,8 @@ fn is_key(pem: &[u8]) -> bool {
     is_complete(pem) && str::from_utf8(pem).is_ok_and(|pem| KeyPair::from_pem(pem).is_ok())
 }
 
+/// Turns `error` into an error that names the file at fault: the single file of a rotated CA, or
+/// else the initial certificate or key.
 fn invalid_pair(directory: &Path, authority: Authority, error: PairError) -> StateError {
     let rotated = directory.join(stored_file(KeySetId::Authority(authority)));
     let file = |initial: String| if rotated.exists() { rotated.clone() } else { directory.join(initial) };
@@ -235,7 +241,7 @@ fn invalid_pair(directory: &Path, authority: Authority, error: PairError) -> Sta
     }
 }
 
-/// Detects a truncated last line, which PEM parsers tolerate.
+/// Whether the last line of `pem` is complete. PEM parsers tolerate a truncated one.
 fn is_complete(pem: &[u8]) -> bool {
     pem.ends_with(b"-----\n") || pem.ends_with(b"-----\r\n")
 }

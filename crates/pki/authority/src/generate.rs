@@ -27,8 +27,8 @@ const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// certificates that correct clocks consider expired.
 const AUTHORITY_BACKDATED: Duration = Duration::from_secs(24 * 3600);
 /// A date before this code was written. An earlier clock is certainly wrong, for example on a
-/// machine that boots in 1970. Advance it with releases. The build time would make builds
-/// irreproducible.
+/// machine that boots in 1970. Advance the date with releases. It is a constant, because using the
+/// build time would make builds irreproducible.
 const EARLIEST_PLAUSIBLE_TIME: OffsetDateTime = datetime!(2026-11-22 0:00 UTC);
 /// The version of the storage format.
 pub(crate) const FORMAT_VERSION: u32 = 1;
@@ -58,18 +58,20 @@ pub(crate) struct Manifest {
     pub(crate) admin_kubeconfig: Option<u64>,
 }
 
-/// Returns the SHA-256 of a manifest without the line of its data identity, which has its own checksum.
+/// Returns the SHA-256 of a manifest without the line of its data identity.
 ///
 /// Replicas that import the same keys must agree on this hash before one of them has stored its
-/// manifest.
+/// manifest, but each generates a different identity. An age identity has its own checksum.
 pub(crate) fn manifest_hash(manifest: &[u8]) -> String {
     let lines = manifest.split_inclusive(|byte| *byte == b'\n');
     let others: Vec<_> = lines.filter(|line| !line.starts_with(br#"  "dataIdentity":"#)).collect();
     sha256_hex(&others.concat())
 }
 
-/// Returns the version of a manifest or key bundle, unless it is [`FORMAT_VERSION`] or unreadable.
-/// Another version may have other fields, so call this first to avoid reporting it as damage.
+/// Returns the format version of a manifest or key bundle if it differs from [`FORMAT_VERSION`].
+/// An unreadable version gives `None` too, and is left for the parser to report.
+///
+/// Call this before parsing. Another version may have other fields, which would look like damage.
 pub(crate) fn other_format(json: &[u8]) -> Option<u32> {
     let fields: serde_json::Value = serde_json::from_slice(json).ok()?;
     let version = u32::try_from(fields["formatVersion"].as_u64()?).ok()?;
@@ -103,7 +105,7 @@ pub(crate) fn stored_file(id: KeySetId) -> String {
 /// The sets that are stored. The cluster-signing set is derived from the cluster CA.
 pub(crate) const STORED_SETS: [SharedKeySet; 2] = [SharedKeySet::ServiceAccount, SharedKeySet::Encryption];
 
-/// Generates all files of a new control plane, with the manifest last.
+/// Generates the name and content of each file of a new control plane, with the manifest last.
 pub(crate) fn generate_files(
     now: OffsetDateTime,
     tokens: Option<TokenAlgorithm>,
@@ -135,24 +137,26 @@ pub(crate) fn generate_authority(
     authority: Authority,
     now: OffsetDateTime,
 ) -> Result<(String, String), GenerateError> {
+    // There is no previous CA, and `now` does not limit the start.
     next_authority(authority, 1, now, now)
 }
 
-/// Generates the CA with the given number. Fails if the clock is certainly wrong.
+/// Generates the CA with the given number, and returns its certificate and key as PEM. Fails if the
+/// clock is certainly wrong.
 ///
-/// `before` is the start of the previous CA's validity. The new CA starts no later. Otherwise, a CA
-/// created while the clock was ahead could not sign after the clock is corrected.
+/// The new CA's validity starts no later than `previous_start`, that of the previous CA. Otherwise, a
+/// CA created while the clock was ahead could not sign after the clock is corrected.
 pub(crate) fn next_authority(
     authority: Authority,
     number: u64,
-    before: OffsetDateTime,
+    previous_start: OffsetDateTime,
     now: OffsetDateTime,
 ) -> Result<(String, String), GenerateError> {
     if now < EARLIEST_PLAUSIBLE_TIME {
         return Err(GenerateError::Clock { now, at_least: EARLIEST_PLAUSIBLE_TIME });
     }
 
-    let valid = before.min(now - AUTHORITY_BACKDATED)..now + AUTHORITY_LIFETIME;
+    let valid = previous_start.min(now - AUTHORITY_BACKDATED)..now + AUTHORITY_LIFETIME;
     new_authority(authority, number, &valid)
         .map_err(|source| GenerateError::Key { target: format!("the {authority} CA"), source })
 }

@@ -152,8 +152,11 @@ impl ImportedKeys {
         Ok(Self { warnings, ..Self::with_manifest(stored, origin, None)? })
     }
 
-    /// The manifest's hash depends only on the arguments, so that the Secrets of concurrent
-    /// replicas fit.
+    /// Creates the manifest for `stored`, and gives each key set a checksum that is bound to it.
+    /// `restored` is `None` for provided keys, which get a new data identity.
+    ///
+    /// The manifest's hash depends only on the arguments. Replicas that import the same keys at once
+    /// therefore accept each other's Secrets.
     fn with_manifest(
         mut stored: BTreeMap<KeySetId, StoredKeys>,
         origin: KeyOrigin<'_>,
@@ -164,10 +167,12 @@ impl ImportedKeys {
         let signing =
             SigningAuthority::of(cluster).map_err(|error| ImportError::Bundle(error.to_string()))?;
 
+        // The current time would differ between replicas.
         let created = signing.not_before;
         let manifest = json(&Manifest {
             format_version: FORMAT_VERSION,
             created,
+            // The key sets have their own checksums. This entry ties the manifest to the cluster CA.
             sha256: BTreeMap::from([("origin".to_owned(), sha256_hex(&json(&cluster.keys)))]),
             origin: Some(origin.as_str().to_owned()),
             admin_kubeconfig: restored.as_ref().map(|restored| restored.admin_kubeconfig),
@@ -176,6 +181,8 @@ impl ImportedKeys {
 
         let hash = manifest_hash(&manifest);
         for (id, set) in &mut stored {
+            // A key set with a checksum needs a rotation state, and a CA also needs its bundle. Keys
+            // that were never rotated may lack both.
             let mut keys = set.keys.clone();
             if matches!(id, KeySetId::Authority(_)) {
                 keys.files.insert(StoredKeys::BUNDLE.to_owned(), set.bundle());
@@ -196,6 +203,7 @@ impl ImportedKeys {
 
     /// Runs [`Self::check_version`] and `check_settings`, and returns the result of the latter. If
     /// both reject the values, the error has both messages, so that one correction is enough.
+    /// Without an `effective_version`, only the settings are checked.
     pub fn check_values<T>(
         &self,
         effective_version: Option<&str>,
@@ -219,7 +227,8 @@ impl ImportedKeys {
     /// (`docs/design/settings.md#version-record`).
     pub fn check_version(&self, effective: &str) -> Result<(), ImportError> {
         let recorded = self.kubernetes_version.as_deref().unwrap_or_default().trim();
-        // The API server's supervisor reports a record that is not a version.
+        // Without a record there is nothing to compare. A record that is not a version is left for
+        // the API server's supervisor to report.
         let Some(recorded_minor) = minor_version(recorded) else { return Ok(()) };
         if minor_version(effective) == Some(recorded_minor) {
             return Ok(());
@@ -269,8 +278,7 @@ fn keep_later_rotations(keys: &mut BundledKeys, later: &[Vec<u8>], identity: &Id
     let mut warnings = BTreeSet::new();
     for bundle in later {
         // An unusable or unrelated timeline must not prevent the restore of an intact one.
-        let opened = open(bundle, identity).ok();
-        let Some(mut later) = opened.filter(|it| it.data_identity == keys.data_identity) else {
+        let Some(mut later) = open_timeline_of(keys, bundle, identity) else {
             warnings.insert(
                 "the keys of a later timeline are not used, because they are unreadable or not known to \
                  come from this cluster; if you rotated this cluster's keys in it, rotate them again",
@@ -291,12 +299,19 @@ fn keep_later_rotations(keys: &mut BundledKeys, later: &[Vec<u8>], identity: &Id
     warnings.into_iter().map(str::to_owned).collect()
 }
 
+/// Decrypts the bundle of another timeline. Returns `None` if it is unreadable, or if it belongs to
+/// another cluster than `keys`.
+fn open_timeline_of(keys: &BundledKeys, ciphertext: &[u8], identity: &Identity) -> Option<BundledKeys> {
+    open(ciphertext, identity).ok().filter(|other| other.data_identity == keys.data_identity)
+}
+
+/// Decrypts and parses the keys of a bundle.
 fn open(ciphertext: &[u8], identity: &Identity) -> Result<BundledKeys, ImportError> {
     let plaintext = identity.decrypt(ciphertext)?;
     if let Some(found) = other_format(&plaintext) {
         return Err(ImportError::Bundle(format!("it has format version {found}")));
     }
-    // serde_json's message may quote a key.
+    // Report only the line, because serde_json's message may quote a secret key.
     serde_json::from_slice(&plaintext)
         .map_err(|error| ImportError::Bundle(format!("line {} has an unknown format", error.line())))
 }

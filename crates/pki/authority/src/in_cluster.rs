@@ -45,7 +45,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::addresses::{Addresses, load_balancer_names, reachable_names};
 use self::ownership::Owner;
-use self::readiness::Reports;
+use self::readiness::{Reports, TRUST_TASK};
 use self::reconcile::{RESYNC_INTERVAL, TaskError, Triggers, reconcile_forever};
 use self::release::{ClientSecret, LONGEST_RETRY, Release};
 use self::rotation_backend::{ClusterBackend, FRESH_FOR};
@@ -61,7 +61,8 @@ use crate::{AuthorityKeys, IssueError, Lifetimes, ServedNames, Signer, SigningSe
 
 /// Timeout for a Pod's `/statusz`, which is served from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// The probe timeout allows for reading seven Secrets, at up to 5 s each.
+/// How the prerequisites are polled at startup. The probe timeout allows for reading seven Secrets,
+/// at up to 5 s each.
 const PACE: Pace = Pace {
     first: Duration::from_millis(100),
     longest: Duration::from_secs(2),
@@ -129,7 +130,7 @@ pub(crate) async fn serve_release(
         () = stop.cancelled() => return Ok(()),
     };
     let keys = Rc::new(secrets.keys);
-    // Another replica may have stored newer keys during the wait.
+    // Freshness counts from the read, because another replica may have stored newer keys since.
     keys.mark_fresh(secrets.read_from, FRESH_FOR);
     let contents = Rc::new(RefCell::new(secrets.contents));
 
@@ -168,7 +169,7 @@ pub(crate) async fn serve_release(
 }
 
 /// How often the client Secrets are checked. A certificate in a Secret is due at half of its
-/// lifetime, so a short one needs frequent checks.
+/// lifetime. Twelve checks per lifetime renew even a short-lived one well before it expires.
 fn client_secret_resync(lifetimes: &Lifetimes) -> Duration {
     let shortest = lifetimes.of(Profile::Administrator).min(lifetimes.of(Profile::MetricsClient));
     RESYNC_INTERVAL.min(shortest / 12)
@@ -181,10 +182,12 @@ async fn close_updates(release: &Release, stop: &CancellationToken) -> Infallibl
     pending().await
 }
 
+/// Keeps the readiness in `registry` current, and selects how often periodic checks run.
 async fn report_readiness(release: &Release, registry: &StatusRegistry) -> Infallible {
     loop {
         // Only a rotation needs frequent checks.
-        registry.set_low_power(!registry.summary().rotations.iter().any(|it| it.in_progress));
+        let is_rotating = registry.summary().rotations.iter().any(|it| it.in_progress);
+        registry.set_low_power(!is_rotating);
         registry.readiness(release.reports.readiness());
         registry.next_check(CHECK_INTERVAL).await;
     }
@@ -197,6 +200,7 @@ async fn self_check(release: &Release, callers: &ServiceAccountCallers, own_pod:
     loop {
         let result = callers.self_check(own_pod).await;
         let has_failed = result.is_err();
+        // If these requests fail, the watches behind the updates may have stalled too.
         release.updates.suspend(has_failed);
         release.reports.required("callers", result.map_err(TaskError::Authentication));
         if has_failed {
@@ -301,6 +305,8 @@ impl Release {
         for component in [Component::KubeApiserver, Component::Konnectivity] {
             // Stands for the random name of a Pod.
             let instance = &format!("{component}-pod-name");
+            // One invalid name leaves out all of the Pod's names. The error is reported when a Pod
+            // requests a certificate.
             let names =
                 pod_names(component, instance, self.api.namespace(), &self.objects).unwrap_or_default();
             served.add(component, Requester { instance, names: &names }, naming);
@@ -346,7 +352,7 @@ impl Release {
             &self.objects.trust(),
             Triggers { wake: due, resync: RESYNC_INTERVAL },
             |version| self.updates.set_trust_version(version),
-            |outcome| self.reports.required("trust", outcome),
+            |outcome| self.reports.required(TRUST_TASK, outcome),
             async || self.publish(keys).await,
         )
         .await
@@ -380,7 +386,7 @@ impl Release {
 
     async fn maintain_client_secrets(&self, issuer: &Issuer<'_>) -> Infallible {
         join_all(self.client_secrets.iter().map(|secret| self.maintain_client_secret(secret, issuer))).await;
-        // The release has no such Secret.
+        // The reconcilers never return, so this is reached only if there are no client Secrets.
         pending().await
     }
 
@@ -423,6 +429,7 @@ impl Release {
     async fn follow_konnectivity_service(&self, signer: &Signer) -> Infallible {
         let Some(name) = &self.konnectivity_service else { return pending().await };
         if *name == self.objects.component(Component::KubeApiserver) {
+            // `follow_api_server_service` covers a shared Service.
             return pending().await;
         }
 
@@ -434,6 +441,7 @@ impl Release {
         .await
     }
 
+    /// Passes the load balancer's current names on to the signer and to the admin kubeconfig.
     fn set_load_balancer(&self, signer: &Signer, names: Vec<SubjectAltName>) {
         self.reports.optional(LOAD_BALANCER_TASK, Ok(()));
         let has_changed = self.addresses.set_load_balancer(names.clone());
@@ -466,6 +474,7 @@ impl Release {
                 );
             }
 
+            // A failed watch clears the hints, so that supervisors rely on DNS alone.
             let hints = seen.map(|all| address_hints::from_slices(all.values())).unwrap_or_default();
             self.updates.set_addresses(hints.clone());
             address_hints::set(hints);

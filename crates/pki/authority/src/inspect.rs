@@ -58,9 +58,10 @@ pub fn inspect(state_directory: &Path) -> Result<Vec<InspectedCertificate>, Insp
     let now = OffsetDateTime::now_utc();
     let found = find_certificates(state_directory)
         .map_err(|source| InspectError { path: state_directory.to_owned(), source })?;
-    Ok(found.into_iter().map(|(file, pem)| describe(file, &pem, now)).collect())
+    Ok(found.into_iter().map(|Found { file, pem }| describe(file, &pem, now)).collect())
 }
 
+/// Describes one certificate. If it is unreadable, all fields but `file` and `problem` are placeholders.
 fn describe(file: PathBuf, pem: &Result<Vec<u8>, FileError>, now: OffsetDateTime) -> InspectedCertificate {
     let parsed = pem
         .as_ref()
@@ -86,10 +87,7 @@ fn describe(file: PathBuf, pem: &Result<Vec<u8>, FileError>, now: OffsetDateTime
 
 fn describe_certificate(file: PathBuf, info: CertificateInfo, now: OffsetDateTime) -> InspectedCertificate {
     let contents = info.contents;
-    let directory = file.parent().and_then(Path::file_name).and_then(|name| name.to_str());
-    let profile = directory
-        .and_then(|name| name.parse().ok())
-        .or_else(|| Profile::by_client_common_name(&contents.common_name));
+    let profile = profile_of(&file, &contents.common_name);
     let is_self_signed = contents.common_name == info.issuer;
     let authority = if is_self_signed { Authority::by_common_name(&contents.common_name) } else { None };
 
@@ -120,19 +118,29 @@ fn describe_certificate(file: PathBuf, info: CertificateInfo, now: OffsetDateTim
     }
 }
 
+/// Recognizes a certificate's profile by the name of its directory, or else by its common name.
+fn profile_of(file: &Path, common_name: &str) -> Option<Profile> {
+    let directory = file.parent().and_then(Path::file_name).and_then(|name| name.to_str());
+    directory.and_then(|name| name.parse().ok()).or_else(|| Profile::by_client_common_name(common_name))
+}
+
 /// Maximum size of a certificate file in bytes.
 const MAX_FILE_SIZE: u64 = 256 * 1024;
 /// The data directory of an etcd member. Skipped, because it is large and has no certificates.
 const DATA: &str = "data";
 
-/// A path relative to the root, with a PEM certificate or the problem to show in its row.
-type Found = (PathBuf, Result<Vec<u8>, FileError>);
+/// One certificate in a file, or a file that cannot be read.
+struct Found {
+    /// The path, relative to the state directory.
+    file: PathBuf,
+    pem: Result<Vec<u8>, FileError>,
+}
 
 /// Finds all certificates under `root`, sorted by path.
 fn find_certificates(root: &Path) -> io::Result<Vec<Found>> {
     let mut found = Vec::new();
     descend(root, root, &mut found)?;
-    found.sort_by(|one, other| one.0.cmp(&other.0));
+    found.sort_by(|one, other| one.file.cmp(&other.file));
     Ok(found)
 }
 
@@ -168,7 +176,7 @@ fn scan_file(root: &Path, path: &Path, found: &mut Vec<Found>) {
         Ok(content) => content,
         Err(error) if error.is_not_found() => return,
         Err(error) => {
-            found.push((relative, Err(error)));
+            found.push(Found { file: relative, pem: Err(error) });
             return;
         }
     };
@@ -180,11 +188,12 @@ fn scan_file(root: &Path, path: &Path, found: &mut Vec<Found>) {
         [inside.authorities, inside.clients].concat()
     };
     for pem in bundles.iter().flat_map(|bundle| split_bundle(bundle)) {
-        found.push((relative.clone(), Ok(pem)));
+        found.push(Found { file: relative.clone(), pem: Ok(pem) });
     }
 }
 
-/// Splits a bundle into its certificates. Input without a certificate is returned unchanged.
+/// Splits a bundle into its certificates. Input without a certificate is returned unchanged, so that
+/// it is listed as unreadable.
 fn split_bundle(pem: &[u8]) -> Vec<Vec<u8>> {
     let blocks = pem_blocks(&String::from_utf8_lossy(pem), "CERTIFICATE");
     if blocks.is_empty() { vec![pem.to_vec()] } else { blocks.into_iter().map(String::into_bytes).collect() }
@@ -253,6 +262,7 @@ fn day_and_time(certificate: &InspectedCertificate) -> String {
 
 /// The remaining validity, or the time until a certificate from a fast clock becomes valid.
 fn validity(certificate: &InspectedCertificate) -> String {
+    // The current time is known only through `remaining_seconds`, which counts to the end.
     let lifetime = (certificate.not_after - certificate.not_before).whole_seconds();
     let until_valid = certificate.remaining_seconds - lifetime;
     if until_valid > 0 {

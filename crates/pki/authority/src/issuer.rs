@@ -25,8 +25,10 @@ pub(crate) enum VerifyError {
 pub(crate) struct Issuer {
     /// The CA's certificate as DER.
     pub(crate) certificate: Vec<u8>,
+    /// The CA's subject as DER, exactly as it is in the certificate.
     subject: Vec<u8>,
-    /// Has the CA's key and key identifier, and a placeholder as its name.
+    /// Signs the drafts that [`Self::sign`] corrects. It has the CA's key and key identifier, but only
+    /// a placeholder as its name.
     draft: rcgen::Issuer<'static, KeyPair>,
 }
 
@@ -45,7 +47,7 @@ impl Issuer {
         Ok(Self { certificate, subject, draft: rcgen::Issuer::new(parameters, key) })
     }
 
-    /// Returns a certificate as DER.
+    /// Signs a certificate for `public_key`, and returns it as DER.
     ///
     /// Clients compare issuer and subject byte for byte, and rcgen cannot write a name that repeats
     /// an attribute. So the CA's own bytes replace the issuer in rcgen's draft.
@@ -72,12 +74,15 @@ impl Issuer {
 
     /// Returns the names that the name constraints of `constraining` forbid, separated by commas.
     /// `constraining` is the DER certificate of this CA or of a parent.
+    ///
+    /// Returns `None` if all names are allowed, or if `constraining` cannot be parsed.
     pub(crate) fn forbidden_names(&self, constraining: &[u8], names: &[SubjectAltName]) -> Option<String> {
         let (_, parsed) = parse_x509_certificate(constraining).ok()?;
         if matches!(parsed.name_constraints(), Ok(None)) || self.verify(constraining, names).is_ok() {
             return None;
         }
 
+        // The error does not say which name is forbidden, so try each name alone.
         let forbidden: Vec<String> = names
             .iter()
             .filter(|&name| self.verify(constraining, std::slice::from_ref(name)).is_err())
@@ -89,7 +94,8 @@ impl Issuer {
     /// Signs a test certificate for `names`, and verifies it as a supervisor would if this CA had
     /// the name constraints of `constraining`.
     pub(crate) fn verify(&self, constraining: &[u8], names: &[SubjectAltName]) -> Result<(), VerifyError> {
-        // The store parses both certificates. Only this CA stays in it, with the other's constraints.
+        // Trust only this CA, with the name constraints of `constraining`. That certificate is added
+        // just to have the store parse it, and is removed again.
         let mut store = RootCertStore::empty();
         store.add(self.certificate.as_slice().into())?;
         store.add(constraining.into())?;
@@ -111,12 +117,14 @@ pub(crate) fn to_pem(label: &str, der: &[u8]) -> String {
     pem::encode_config(&pem::Pem::new(label, der), format)
 }
 
+/// Splits a DER `SEQUENCE` into the encodings of its fields.
 fn fields(sequence: &[u8]) -> Result<Vec<Vec<u8>>, rcgen::Error> {
     #[expect(clippy::redundant_closure_for_method_calls, reason = "the method is not generic over lifetimes")]
     yasna::parse_der(sequence, |reader| reader.collect_sequence_of(|field| field.read_der()))
         .map_err(|_| rcgen::Error::CouldNotParseCertificate)
 }
 
+/// Joins encoded fields into a DER `SEQUENCE`. The inverse of [`fields`].
 fn sequence(fields: &[Vec<u8>]) -> Vec<u8> {
     yasna::construct_der(|writer| {
         writer.write_sequence(|writer| fields.iter().for_each(|field| writer.next().write_der(field)));

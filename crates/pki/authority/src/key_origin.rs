@@ -52,8 +52,8 @@ impl fmt::Display for KeyOrigin<'_> {
     }
 }
 
-/// Whether keys of the `stored` origin satisfy a request for `wanted`. All imports match, because
-/// the operator may stop awaiting the snapshot once it has arrived.
+/// Whether keys of the `stored` origin satisfy a request for `wanted`. An import with a snapshot also
+/// satisfies a plain import, because the operator may stop awaiting the snapshot once it has arrived.
 pub(crate) fn is_same_origin(stored: &str, wanted: &str) -> bool {
     match (KeyOrigin::parse(stored), KeyOrigin::parse(wanted)) {
         (KeyOrigin::ImportWithSnapshot, KeyOrigin::Import) => true,

@@ -42,6 +42,7 @@ impl KeySetId {
 
     /// The key sets that are rotated together for a target.
     pub(crate) const fn of(target: RotationTarget) -> &'static [Self] {
+        // `ALL` lists the CAs, then the service account keys, then the encryption keys.
         let (authorities, sets) = Self::ALL.split_at(Authority::ALL.len());
         match target {
             RotationTarget::CertificateAuthorities => authorities,

@@ -42,6 +42,7 @@ pub struct AuthorityKeys {
     fresh_until: Cell<Option<Instant>>,
     /// Asks the store to read the keys again.
     pub(crate) refresh_due: Notify,
+    /// Notified when the store has read the keys again.
     refreshed: Notify,
     /// The highest admin kubeconfig number that was requested or published.
     admin_kubeconfig: Cell<u64>,
@@ -80,6 +81,8 @@ impl PairError {
 
 impl AuthorityKeys {
     /// Builds the keys from what a store has read. The error names the invalid CA.
+    ///
+    /// The data identity is empty and the keys count as new until [`Self::apply_manifest`] is called.
     pub(crate) fn assemble(
         stored: BTreeMap<KeySetId, StoredKeys>,
         manifest_hash: String,
@@ -107,7 +110,9 @@ impl AuthorityKeys {
 
     /// Applies what the manifest records about the backup and a restore.
     pub(crate) fn apply_manifest(&mut self, manifest: &Manifest) {
-        self.raise_admin_kubeconfig(manifest.admin_kubeconfig.unwrap_or_default());
+        if let Some(number) = manifest.admin_kubeconfig {
+            self.raise_admin_kubeconfig(number);
+        }
         self.restored = manifest.origin.as_deref().is_some_and(|origin| KeyOrigin::parse(origin).has_data());
         self.data_identity.clone_from(&manifest.data_identity);
     }
@@ -132,7 +137,8 @@ impl AuthorityKeys {
         self.stored.borrow().get(&KeySetId::Authority(Authority::Cluster)).map(StoredKeys::cluster_signing)
     }
 
-    /// The names of the keys with which API servers decrypt. They are not secret.
+    /// The names of the keys with which API servers decrypt. They are not secret. The list is empty
+    /// if the encryption keys are missing or malformed.
     pub(crate) fn encryption_key_names(&self) -> Vec<String> {
         let file = self
             .shared(SharedKeySet::Encryption)
@@ -177,7 +183,8 @@ impl AuthorityKeys {
         self.refreshed.notify_waiters();
     }
 
-    /// Has stale keys read again, and waits up to `timeout` for that.
+    /// If the keys are stale, asks the store to read them again, and waits up to `timeout` for that.
+    /// They may still be stale afterward.
     pub(crate) async fn refresh_if_stale(&self, timeout: Duration) {
         if self.are_stale() {
             self.refresh_due.notify_one();
@@ -199,6 +206,7 @@ impl AuthorityKeys {
 impl SigningAuthority {
     /// Parses and validates the signing certificate, its key and the bundle.
     pub(crate) fn of(stored: &StoredKeys) -> Result<Self, PairError> {
+        // A missing file is read as empty, and fails to parse below.
         let file = |name| stored.keys.files.get(name).map_or("", String::as_str);
         let certificate_pem = file(SharedKeySet::CERTIFICATE).as_bytes();
         let key_pem = file(SharedKeySet::CERTIFICATE_KEY);
@@ -217,6 +225,7 @@ impl SigningAuthority {
             return Err(PairError::certificate("the certificate is missing from its trust bundle"));
         }
 
+        // The file holds a single certificate, so `concat` below yields one fingerprint.
         let certificate = own.into_iter().next().unwrap_or_default();
         let issuer = Issuer::new(certificate, key).map_err(PairError::certificate)?;
         Ok(Self {

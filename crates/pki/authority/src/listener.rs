@@ -54,19 +54,19 @@ pub enum ServeError {
 pub(crate) async fn sign<I: Authenticator + 'static>(
     listener: TcpListener,
     service: SigningService<I>,
-    mut cert: ServingCertificate,
+    mut certificate: ServingCertificate,
     address: SocketAddr,
     registry: StatusRegistry,
     stop: CancellationToken,
 ) {
     let handler = move |request| service.clone().handle(request);
-    let serving = net::http::serve(listener, Some(cert.source()), Limits::default(), handler, stop);
+    let serving = net::http::serve(listener, Some(certificate.source()), Limits::default(), handler, stop);
     tracing::info!("serving on https://{address}");
     registry.enter(State::Running, READY);
 
     let renewing = async {
         loop {
-            cert.renew_if_due(OffsetDateTime::now_utc());
+            certificate.renew_if_due(OffsetDateTime::now_utc());
             registry.next_check(CHECK_INTERVAL).await;
         }
     };

@@ -1,5 +1,6 @@
 //! Starts the certificate-authority and runs its tasks until shutdown.
 
+use std::cell::RefCell;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -54,6 +55,7 @@ pub async fn serve_on(
     }
 }
 
+/// Serves a control plane on one machine, whose keys and trust bundles are in directories.
 async fn serve_directories(
     listener: TcpListener,
     settings: ServerSettings,
@@ -88,7 +90,7 @@ async fn serve_directories(
         recipients: settings.backup_recipients,
         version_record: version_record.clone().map_or(RecordLocation::Unknown, RecordLocation::File),
         settings_record: settings_record.clone().map_or(RecordLocation::Unknown, RecordLocation::File),
-        last_settings: None.into(),
+        last_settings: RefCell::new(None),
     };
 
     let ca = Rc::new(
@@ -122,7 +124,8 @@ async fn serve_directories(
 async fn maintain_bundles(keys: &AuthorityKeys, directory: &Path, registry: &StatusRegistry) -> Infallible {
     loop {
         let published = publish_bundles(keys, directory);
-        if let Ok(true) = published {
+        let was_modified = matches!(published, Ok(true));
+        if was_modified {
             tracing::warn!(directory = %directory.display(), "restored modified trust bundles");
         }
 
@@ -131,7 +134,8 @@ async fn maintain_bundles(keys: &AuthorityKeys, directory: &Path, registry: &Sta
     }
 }
 
+/// The names that the serving certificate needs besides loopback and the instance name: the listen
+/// address, unless it is unspecified, such as `0.0.0.0`.
 fn own_names(address: SocketAddr) -> Vec<SubjectAltName> {
-    // Skip an unspecified address. The certificate always has loopback and the instance name.
     if address.ip().is_unspecified() { Vec::new() } else { vec![SubjectAltName::Ip(address.ip())] }
 }

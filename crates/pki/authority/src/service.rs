@@ -130,7 +130,8 @@ impl<I: Authenticator> SigningService<I> {
     pub async fn handle(self, request: Request) -> Response {
         let route = self.route(&request);
         if let (Route::Updates, Some(updates)) = (route, &self.updates) {
-            return next_update(updates, known(&request).and_then(|it| it.parse().ok())).await;
+            let known_tag = known(&request).and_then(|it| it.parse().ok());
+            return next_update(updates, known_tag).await;
         }
 
         let caller = match self.caller(&request, route.is_poll()).await {
@@ -142,7 +143,9 @@ impl<I: Authenticator> SigningService<I> {
         };
 
         self.serve(route, &request, &caller).await.unwrap_or_else(|rejection| {
-            rejection.log(&request, &caller.instance, 0);
+            // Rejections of authenticated callers are all logged.
+            let suppressed = 0;
+            rejection.log(&request, &caller.instance, suppressed);
             rejection.response()
         })
     }
@@ -168,8 +171,10 @@ impl<I: Authenticator> SigningService<I> {
         (known(request)? == generation.to_string()).then_some(set)
     }
 
+    /// Logs a request that failed authentication, or only counts it if there are too many.
     fn log_unauthenticated(&self, rejection: &Rejection, request: &Request) {
         let Inner { log_limit, suppressed_logs, started, .. } = &*self.inner;
+        // The callers are unknown, so they all share one bucket with an empty name.
         if log_limit.borrow_mut().allows("", started.elapsed()) {
             rejection.log(request, "unknown", suppressed_logs.take());
         } else {
@@ -177,7 +182,8 @@ impl<I: Authenticator> SigningService<I> {
         }
     }
 
-    /// Authenticates the caller, and applies its rate limit.
+    /// Authenticates the caller, and applies its rate limit. For a [poll](Route::is_poll), the
+    /// caller's Pod need not exist anymore.
     async fn caller(&self, request: &Request, is_poll: bool) -> Result<Caller, Rejection> {
         let bearer = request.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         let Some(bearer) = bearer.and_then(|value| value.strip_prefix("Bearer ")) else {
@@ -315,6 +321,7 @@ impl<I: Authenticator> SigningService<I> {
             ));
         };
 
+        // The keys may have been read again since the request was routed.
         if known(request) == Some(keys.generation.to_string().as_str()) {
             return Ok(not_modified());
         }
@@ -346,11 +353,12 @@ fn segments(request: &Request) -> Vec<&str> {
     request.path.trim_start_matches('/').split('/').collect()
 }
 
-/// The generation or tag that the caller has.
+/// The key generation or update tag that the caller already has, from the query `known=VALUE`.
 fn known(request: &Request) -> Option<&str> {
     request.query.as_deref()?.strip_prefix(KNOWN_GENERATION)?.strip_prefix('=')
 }
 
+/// Responds to a long poll once the update's tag differs from `known`, or after [`UPDATE_WAIT`].
 async fn next_update(updates: &Updates, known: Option<u64>) -> Response {
     let (status, error) = match updates.next(known, UPDATE_WAIT).await {
         Answer::Changed(update) => return json_response(&update),
@@ -429,6 +437,7 @@ fn reject(status: StatusCode, error: impl Into<String>, remedy: &'static str) ->
     Rejection { status, error: error.into(), remedy, details: String::new() }
 }
 
+/// Rejects the name of a profile or key set that this version does not know.
 fn reject_name(status: StatusCode, error: &dyn std::error::Error) -> Rejection {
     reject(
         status,

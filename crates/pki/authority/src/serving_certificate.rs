@@ -21,7 +21,8 @@ pub(crate) struct ServingCertificate {
     instance: String,
     names: Vec<SubjectAltName>,
     registry: StatusRegistry,
-    present: Rc<RefCell<Arc<rustls::ServerConfig>>>,
+    /// The TLS configuration for new connections, shared with each [`TlsSource`].
+    configuration: Rc<RefCell<Arc<rustls::ServerConfig>>>,
     status: CertificateStatus,
     /// Fingerprint of the CA that signed the certificate.
     signer: String,
@@ -44,6 +45,7 @@ pub enum ServingCertificateError {
     Tls(#[from] net::tls::TlsError),
 }
 
+/// A new serving certificate, and the fingerprint of the CA that signed it.
 struct Issued {
     configuration: Arc<rustls::ServerConfig>,
     status: CertificateStatus,
@@ -58,9 +60,9 @@ impl ServingCertificate {
         registry: StatusRegistry,
         now: OffsetDateTime,
     ) -> Result<Self, ServingCertificateError> {
-        let fresh = fresh(&ca, instance, &names, now)?;
-        let signer = fresh.signer;
-        registry.certificate(fresh.status.clone());
+        let issued = issue(&ca, instance, &names, now)?;
+        let signer = issued.signer;
+        registry.certificate(issued.status.clone());
         report_authority(&registry, &ca, &signer);
 
         Ok(Self {
@@ -69,15 +71,15 @@ impl ServingCertificate {
             instance: instance.to_owned(),
             names,
             registry,
-            present: Rc::new(RefCell::new(fresh.configuration)),
-            status: fresh.status,
+            configuration: Rc::new(RefCell::new(issued.configuration)),
+            status: issued.status,
         })
     }
 
     /// Returns a source of the current TLS configuration, for use on each new connection.
     pub(crate) fn source(&self) -> TlsSource {
-        let present = Rc::clone(&self.present);
-        Rc::new(move || Arc::clone(&present.borrow()))
+        let configuration = Rc::clone(&self.configuration);
+        Rc::new(move || Arc::clone(&configuration.borrow()))
     }
 
     /// Renews the certificate if it is due, the signing CA has changed, or it is not valid yet.
@@ -86,10 +88,11 @@ impl ServingCertificate {
     /// certificate, and no instance could renew. A failure is reported and retried on the next
     /// call.
     pub(crate) fn renew_if_due(&mut self, now: OffsetDateTime) {
-        let replaced = signer(&self.ca) != self.signer;
+        let has_new_signer = current_signer(&self.ca) != self.signer;
         report_authority(&self.registry, &self.ca, &self.signer);
 
-        if (self.status.not_before..self.status.renew_at).contains(&now) && !replaced {
+        let is_current = (self.status.not_before..self.status.renew_at).contains(&now);
+        if is_current && !has_new_signer {
             // Clear a failure from a period in which the clock was wrong.
             if self.status.last_failure.take().is_some() {
                 self.registry.certificate(self.status.clone());
@@ -97,11 +100,11 @@ impl ServingCertificate {
             return;
         }
 
-        match fresh(&self.ca, &self.instance, &self.names, now) {
-            Ok(fresh) => {
-                *self.present.borrow_mut() = fresh.configuration;
-                self.status = fresh.status;
-                self.signer = fresh.signer;
+        match issue(&self.ca, &self.instance, &self.names, now) {
+            Ok(issued) => {
+                *self.configuration.borrow_mut() = issued.configuration;
+                self.status = issued.status;
+                self.signer = issued.signer;
                 report_authority(&self.registry, &self.ca, &self.signer);
                 tracing::info!(profile = %PROFILE, not_after = %self.status.not_after, "certificate renewed");
             }
@@ -119,8 +122,8 @@ impl ServingCertificate {
     }
 }
 
-/// Fingerprint of the current signing CA.
-fn signer(ca: &Signer) -> String {
+/// Fingerprint of the current signing CA. Empty if that CA is missing, in which case signing fails.
+fn current_signer(ca: &Signer) -> String {
     ca.keys().authority(PROFILE.authority()).map(|known| known.fingerprint.clone()).unwrap_or_default()
 }
 
@@ -132,14 +135,15 @@ fn report_authority(registry: &StatusRegistry, ca: &Signer, signer: &str) {
     registry.authority(PROFILE.authority().name(), in_use);
 }
 
-fn fresh(
+/// Generates a key, and signs a serving certificate for it.
+fn issue(
     ca: &Signer,
     instance: &str,
     names: &[SubjectAltName],
     now: OffsetDateTime,
 ) -> Result<Issued, ServingCertificateError> {
     let key = KeyPair::generate()?;
-    let signer = signer(ca);
+    let signer = current_signer(ca);
     let preview = ca.preview(PROFILE, Requester { instance, names })?;
     let issued = ca.issue(PROFILE, &preview.contents, &key, now)?;
     let info = CertificateInfo::parse(issued.certificate.as_bytes(), None, None)?;

@@ -22,9 +22,11 @@ use crate::lifetimes::Lifetimes;
 #[derive(Debug, Clone)]
 pub struct Signer {
     keys: Rc<AuthorityKeys>,
+    /// The names from the command line, followed by those that were discovered at run time.
     naming: RefCell<NamingSettings>,
     /// The extra API server names from the command line.
     given_names: Vec<SubjectAltName>,
+    /// The konnectivity server names from the command line.
     given_konnectivity_names: Vec<SubjectAltName>,
     /// The hosts at which nodes reach the API servers, whether or not they are still configured.
     node_hosts: watch::Receiver<Vec<SubjectAltName>>,
@@ -78,7 +80,8 @@ impl Signer {
     pub fn new(keys: Rc<AuthorityKeys>, naming: NamingSettings, lifetimes: Lifetimes) -> Self {
         let given_names = naming.extra_names.clone();
         let given_konnectivity_names = naming.konnectivity_names.clone();
-        let node_hosts = watch::channel(Vec::new()).1;
+        // Without a sender, the list stays empty. `with_node_hosts` replaces it with a live one.
+        let (_, node_hosts) = watch::channel(Vec::new());
         Self {
             keys,
             naming: RefCell::new(naming),
@@ -89,6 +92,7 @@ impl Signer {
         }
     }
 
+    /// Adds the latest `node_hosts` to each API server certificate.
     pub(crate) fn with_node_hosts(self, node_hosts: watch::Receiver<Vec<SubjectAltName>>) -> Self {
         Self { node_hosts, ..self }
     }
@@ -116,7 +120,7 @@ impl Signer {
         requester: Requester<'_>,
     ) -> Result<CertificatePreview, IssueError> {
         let mut naming = self.naming.borrow().clone();
-        // They come last, so that a host that is also configured does not change the certificate.
+        // The node hosts come last, so that one that is also configured does not reorder the names.
         naming.extra_names.extend(self.node_hosts.borrow().iter().cloned());
 
         let mut contents = certificate_contents(profile, requester, &naming)?;
@@ -143,7 +147,8 @@ impl Signer {
             return Err(IssueError::AuthorityExpired { now, expired: authority.not_after });
         }
 
-        // Clients would reject the whole certificate, so the instance is better off with its old one.
+        // An imported CA may have name constraints. Clients would reject a certificate with even one
+        // forbidden name, so the instance is better off with its old certificate.
         let issuer = &authority.issuer;
         if let Some(names) = issuer.forbidden_names(&issuer.certificate, &contents.names) {
             return Err(IssueError::Forbidden(profile.authority(), names));

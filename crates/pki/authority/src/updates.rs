@@ -22,10 +22,12 @@ pub(crate) struct Updates {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct State {
+    /// The resource version of the trust ConfigMap. `None` until it is read, and after a failed read.
     trust_version: Option<String>,
     addresses: AddressHints,
     /// Whether the replica's watch may have stalled.
     suspended: bool,
+    /// Whether the replica is shutting down.
     closed: bool,
 }
 
@@ -34,8 +36,11 @@ struct State {
 pub(crate) enum Answer {
     /// An update that the supervisor does not know.
     Changed(Update),
+    /// The supervisor's update was still current at the end of the wait.
     Unchanged,
+    /// This replica cannot tell what is current.
     Unknown,
+    /// The request would have to wait, but [`MAX_WAITING`] others already do.
     TooManyWaiting,
 }
 
@@ -67,27 +72,33 @@ impl Updates {
 
     /// Waits up to `timeout` for an update whose tag is not `known`.
     pub(crate) async fn next(&self, known: Option<u64>, timeout: Duration) -> Answer {
-        let differs = |state: &State| known.is_none() || state.current().map(|it| it.tag) != known;
         // A request that gets its response at once needs no permit.
         let permit = self.waiting.try_acquire();
-        if permit.is_err() && !differs(&self.state.borrow()) {
+        if permit.is_err() && self.state.borrow().is_known(known) {
             return Answer::TooManyWaiting;
         }
 
         let mut receiver = self.state.subscribe();
-        let changed = receiver.wait_for(differs);
+        let changed = receiver.wait_for(|state| !state.is_known(known));
         let Ok(Ok(state)) = tokio::time::timeout(timeout, changed).await else { return Answer::Unchanged };
         state.current().map_or(Answer::Unknown, Answer::Changed)
     }
 }
 
 impl State {
+    /// Whether the supervisor's `tag` is that of the current update, so that its request must wait.
+    fn is_known(&self, tag: Option<u64>) -> bool {
+        tag.is_some_and(|tag| self.current().is_some_and(|update| update.tag == tag))
+    }
+
+    /// The current update, or `None` if this replica cannot tell what is current.
     fn current(&self) -> Option<Update> {
         if self.suspended || self.closed {
             return None;
         }
 
         let trust_version = self.trust_version.clone()?;
+        // A hasher without a random seed gives the same tag on all replicas.
         let tag = BuildHasherDefault::<DefaultHasher>::new().hash_one((&trust_version, &self.addresses));
         Some(Update { tag, trust_version, addresses: self.addresses.clone() })
     }

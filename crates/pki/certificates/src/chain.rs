@@ -20,10 +20,13 @@ pub fn with_parents(bundle: &str) -> String {
 }
 
 /// Returns the fingerprints of the control plane's own CAs in a result of [`with_parents`].
+///
+/// The labels no longer mark the parents there. A certificate counts as a parent if it is the issuer
+/// of the certificate directly before it.
 pub fn fingerprints_without_parents(chain_pem: &[u8]) -> Result<Vec<String>, ParseError> {
     let mut own = Vec::new();
     // The issuer of the previous certificate, unless that was a root.
-    let mut parent = None;
+    let mut expected_parent = None;
 
     for der in bundle_certificates(chain_pem)? {
         let (_, certificate) =
@@ -31,10 +34,10 @@ pub fn fingerprints_without_parents(chain_pem: &[u8]) -> Result<Vec<String>, Par
         let subject = certificate.subject().to_string();
         let issuer = certificate.issuer().to_string();
 
-        if parent.as_ref() != Some(&subject) {
+        if expected_parent.as_ref() != Some(&subject) {
             own.push(fingerprint(&der));
         }
-        parent = if issuer == subject { None } else { Some(issuer) };
+        expected_parent = if issuer == subject { None } else { Some(issuer) };
     }
     Ok(own)
 }

@@ -32,9 +32,16 @@ const MAX_TOKEN_SIZE: u64 = 16 * 1024;
 pub struct AuthorityClient {
     url: String,
     caller_token_file: PathBuf,
-    cluster_bundle: PathBuf,
-    /// The cached client and the bundle that it trusts. Rebuilt when the bundle changes.
-    client: Mutex<Option<(Vec<u8>, reqwest::Client)>>,
+    trust_bundle: PathBuf,
+    /// Rebuilt when the bundle changes, and after [`Self::reconnect`].
+    client: Mutex<Option<CachedClient>>,
+}
+
+/// An HTTP client, and the content of the trust bundle with which it was built.
+#[derive(Debug)]
+struct CachedClient {
+    bundle: Vec<u8>,
+    client: reqwest::Client,
 }
 
 /// A newly issued certificate and its private key.
@@ -92,12 +99,12 @@ pub enum RequestError {
 
 impl AuthorityClient {
     /// Creates a client for the HTTPS `url`. It authenticates with the token in `caller_token_file`
-    /// (mode 0600) and verifies the server against `cluster_bundle`.
-    pub fn new(url: &str, caller_token_file: impl Into<PathBuf>, cluster_bundle: impl Into<PathBuf>) -> Self {
+    /// (mode 0600) and verifies the server against `trust_bundle`.
+    pub fn new(url: &str, caller_token_file: impl Into<PathBuf>, trust_bundle: impl Into<PathBuf>) -> Self {
         Self {
             url: url.trim_end_matches('/').to_owned(),
             caller_token_file: caller_token_file.into(),
-            cluster_bundle: cluster_bundle.into(),
+            trust_bundle: trust_bundle.into(),
             client: Mutex::new(None),
         }
     }
@@ -142,6 +149,7 @@ impl AuthorityClient {
         self.send_conditional(Method::GET, &path, None, timeout).await
     }
 
+    /// Sends a request whose response must have a body, so 304 Not Modified is an error.
     async fn send<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -149,8 +157,9 @@ impl AuthorityClient {
         body: Option<String>,
     ) -> Result<T, RequestError> {
         let status = StatusCode::NOT_MODIFIED.as_u16();
-        let newer = self.send_conditional(method, path, body, REQUEST_TIMEOUT).await?;
-        newer.ok_or_else(|| RequestError::UnexpectedResponse { url: format!("{}{path}", self.url), status })
+        let response = self.send_conditional(method, path, body, REQUEST_TIMEOUT).await?;
+        response
+            .ok_or_else(|| RequestError::UnexpectedResponse { url: format!("{}{path}", self.url), status })
     }
 
     /// Sends a request. Returns `None` for 304 Not Modified.
@@ -178,13 +187,13 @@ impl AuthorityClient {
         let status = response.status();
         let body = response.bytes().await.map_err(unreachable)?;
 
-        let foreign = |_| RequestError::UnexpectedResponse { url: url.clone(), status: status.as_u16() };
+        let unexpected = |_| RequestError::UnexpectedResponse { url: url.clone(), status: status.as_u16() };
         match status {
-            StatusCode::OK => serde_json::from_slice(&body).map(Some).map_err(foreign),
+            StatusCode::OK => serde_json::from_slice(&body).map(Some).map_err(unexpected),
             StatusCode::NOT_MODIFIED => Ok(None),
             _ => {
                 self.reconnect();
-                let ErrorResponse { error, remedy } = serde_json::from_slice(&body).map_err(foreign)?;
+                let ErrorResponse { error, remedy } = serde_json::from_slice(&body).map_err(unexpected)?;
                 Err(RequestError::Rejected { status: status.as_u16(), error, remedy })
             }
         }
@@ -197,16 +206,16 @@ impl AuthorityClient {
     }
 
     fn http_client(&self) -> Result<reqwest::Client, RequestError> {
-        let bundle = read_limited(&self.cluster_bundle, MAX_FILE_SIZE)?;
+        let bundle = read_limited(&self.trust_bundle, MAX_FILE_SIZE)?;
         let mut cached = self.client.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((trusted, client)) = cached.as_ref()
-            && *trusted == bundle
+        if let Some(cached) = cached.as_ref()
+            && cached.bundle == bundle
         {
-            return Ok(client.clone());
+            return Ok(cached.client.clone());
         }
 
-        let client = net::tls::http_client(&self.cluster_bundle, None, REQUEST_TIMEOUT)?;
-        *cached = Some((bundle, client.clone()));
+        let client = net::tls::http_client(&self.trust_bundle, None, REQUEST_TIMEOUT)?;
+        *cached = Some(CachedClient { bundle, client: client.clone() });
         Ok(client)
     }
 }
@@ -233,6 +242,7 @@ impl RequestError {
     /// Formats the error and its causes on one line, with a hint if the cause may be clock skew.
     pub fn with_causes(&self) -> String {
         let mut text = base_telemetry::error_chain(self);
+        // "xpired" matches both "Expired" and "expired".
         if text.contains("NotValidYet") || text.contains("not valid yet") || text.contains("xpired") {
             text.push_str("; check this machine's clock");
         }

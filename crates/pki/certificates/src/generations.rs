@@ -71,42 +71,51 @@ impl PublishedGenerations {
         serde_json::to_string(self).unwrap_or_default() + "\n"
     }
 
-    /// Whether this document should replace `published`: it has a higher generation, or the same
-    /// generations and a different origin or re-encryption request.
+    /// Whether this document should replace `published`. It must not be behind in any generation,
+    /// and must have a higher number, another [`Self::restored`] or another re-encryption request.
     ///
     /// A published request for the current generation is never withdrawn. The replica that made it
     /// has waited longer, and the generation rises once re-encryption is complete.
     pub fn is_ahead_of(&self, published: &[u8]) -> bool {
         let published = Self::parse(published);
-        let known = |set: &String| published.key_sets.get(set).copied().unwrap_or_default();
-
-        let is_behind = self.key_sets.iter().any(|(set, number)| *number < known(set))
-            || self.admin_kubeconfig < published.admin_kubeconfig;
-        if is_behind {
+        if self.has_lower_number_than(&published) {
             return false;
         }
-
-        let is_ahead = self.key_sets.iter().any(|(set, number)| *number > known(set))
-            || self.admin_kubeconfig > published.admin_kubeconfig
-            || self.retired_authority > published.retired_authority
-            || self.restored != published.restored;
-        if is_ahead {
+        // A different origin means that `published` describes earlier keys.
+        if self.has_higher_number_than(&published) || self.restored != published.restored {
             return true;
         }
 
-        let is_requested = published.rewrite_stored.is_some()
+        let has_current_request = published.rewrite_stored.is_some()
             && published.rewrite_stored.as_ref() == self.key_sets.get(SharedKeySet::Encryption.name());
-        self.rewrite_stored != published.rewrite_stored && !is_requested
+        self.rewrite_stored != published.rewrite_stored && !has_current_request
     }
 
-    /// Whether `published` has a higher generation than this document.
+    /// Whether `published` has a higher generation or admin kubeconfig number than this document.
     pub fn is_behind(&self, published: &[u8]) -> bool {
-        let published = Self::parse(published);
-        published.key_sets.iter().any(|(set, number)| self.key_sets.get(set).is_some_and(|own| own < number))
-            || self.admin_kubeconfig < published.admin_kubeconfig
+        self.has_lower_number_than(&Self::parse(published))
     }
 
-    /// Whether a generation of `set` higher than `known` is published.
+    /// Compares the key sets that both documents list, and the admin kubeconfig number, for which
+    /// `None` is lower than any number.
+    ///
+    /// The retired CA does not count: a replica that has not seen it retire is not behind.
+    fn has_lower_number_than(&self, other: &Self) -> bool {
+        other.key_sets.iter().any(|(set, number)| self.key_sets.get(set).is_some_and(|own| own < number))
+            || self.admin_kubeconfig < other.admin_kubeconfig
+    }
+
+    /// Compares the generations, the admin kubeconfig number and the retired CA. A number that
+    /// `other` lacks counts as lower.
+    fn has_higher_number_than(&self, other: &Self) -> bool {
+        let others_generation = |set: &String| other.key_sets.get(set).copied().unwrap_or_default();
+        self.key_sets.iter().any(|(set, own)| *own > others_generation(set))
+            || self.admin_kubeconfig > other.admin_kubeconfig
+            || self.retired_authority > other.retired_authority
+    }
+
+    /// Whether a generation of `set` higher than `known` is published. If the instance has no keys
+    /// yet, every published generation is newer.
     pub(crate) fn has_newer(&self, set: SharedKeySet, known: Option<u64>) -> bool {
         self.key_sets.get(set.name()).is_some_and(|published| known.is_none_or(|known| known < *published))
     }

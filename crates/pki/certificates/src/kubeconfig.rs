@@ -123,7 +123,8 @@ pub fn embedded_certificates(kubeconfig: &str) -> EmbeddedCertificates {
     found
 }
 
-/// kubectl merges the entries of several files by name, so each name includes the cluster's.
+/// Builds a kubeconfig with one cluster, user and context. kubectl merges the entries of several
+/// files by name, so each name includes the name of the cluster.
 fn document(cluster_name: &str, cluster: &Value, user: &str, credentials: &Value) -> Value {
     let context = format!("{user}@{cluster_name}");
     json!({

@@ -120,8 +120,9 @@ fn cluster_names(settings: &NamingSettings) -> Result<Vec<SubjectAltName>, Inval
     Ok(names)
 }
 
+/// The network address plus one, or `None` if that is outside the subnet, as for a /32. Kubernetes
+/// uses the same rule for the address of the `kubernetes` Service.
 fn first_address(subnet: &IpNet) -> Option<IpAddr> {
-    // Same rule as Kubernetes, also for /31 and /32: network address plus one, if in the subnet.
     let first = match subnet.network() {
         IpAddr::V4(address) => IpAddr::V4(Ipv4Addr::from_bits(address.to_bits().checked_add(1)?)),
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits().checked_add(1)?)),

@@ -18,6 +18,7 @@ pub fn pod_names(
 ) -> Result<Vec<SubjectAltName>, InvalidName> {
     let mut names = Vec::new();
     if component == Component::Etcd {
+        // Each member also has a name of its own under the peer Service.
         names.extend(service_names(&format!("{pod}.{}", objects.etcd_peers()), namespace)?);
     }
     if component.descriptor().has_service {

@@ -13,6 +13,7 @@ use crate::Authority;
 impl Profile {
     /// All profiles.
     pub const ALL: [Self; 25] = {
+        // Iterators are not available in constants. The loop overwrites every placeholder.
         let mut all = [Self::EtcdServer; 25];
         let mut index = 0;
         while index < TABLE.len() {

@@ -134,8 +134,8 @@ pub fn check_cluster_ca(pem: &str, accepted_changes: &[String]) -> Result<(), De
     }
 }
 
-/// Compares names and key identifiers, like OpenSSL. A root's signature can have an unsupported
-/// algorithm.
+/// Whether `ca` is self-signed, judged by its names and key identifiers, as in OpenSSL. The
+/// signature is not verified, because a root's signature can have an unsupported algorithm.
 fn is_root(ca: &X509Certificate<'_>) -> bool {
     let mut own_key = None;
     let mut issuer_key = None;
@@ -147,8 +147,8 @@ fn is_root(ca: &X509Certificate<'_>) -> bool {
         }
     }
 
-    ca.issuer().to_string() == ca.subject().to_string()
-        && own_key.zip(issuer_key).is_none_or(|(own, issuer)| own == issuer)
+    let names_another_key = own_key.zip(issuer_key).is_some_and(|(own, issuer)| own != issuer);
+    ca.issuer().to_string() == ca.subject().to_string() && !names_another_key
 }
 
 /// Returns the subject of the first certificate, in DER.
@@ -158,6 +158,7 @@ pub fn subject(pem: &str) -> Result<Vec<u8>, Defect> {
 }
 
 /// Returns the public key of the CA in `bundle` that `chain` leads to. Only valid CAs count.
+/// Returns `None` if there is no such CA, or if either file is malformed.
 pub fn trust_anchor(chain: &str, bundle: &str, now: OffsetDateTime) -> Option<Vec<u8>> {
     let chain_blocks = blocks(chain).ok()?;
     let bundle_blocks = blocks(bundle).ok()?;
@@ -187,6 +188,7 @@ fn is_valid_issuer<'a>(
 pub fn public_keys(pem: &str) -> Result<Vec<String>, Defect> {
     let mut keys = Vec::new();
     for block in blocks(pem)? {
+        // OpenSSL may write a block such as `EC PARAMETERS` before a key. It holds no key.
         if !block.label.ends_with("PARAMETERS") {
             let der = public_key_der(&block).ok_or(Defect::Malformed)?;
             keys.push(public_key_pem(&der));
@@ -207,6 +209,7 @@ fn public_key_der(block: &Pem) -> Option<Vec<u8>> {
 /// Returns the public half of a key that can sign ServiceAccount tokens, like [`public_keys`].
 pub fn token_public_key(pem: &str) -> Result<String, Defect> {
     let key = private_key(pem)?;
+    // Kubernetes signs tokens only with RSA and ECDSA.
     if key.algorithm() == &rcgen::PKCS_ED25519 {
         return Err(Defect::Key);
     }
@@ -214,6 +217,7 @@ pub fn token_public_key(pem: &str) -> Result<String, Defect> {
 }
 
 fn public_key_pem(der: &[u8]) -> String {
+    // 48 bytes fill one PEM line of 64 characters.
     let lines: Vec<_> = der.chunks(48).map(|line| STANDARD.encode(line)).collect();
     format!("-----BEGIN PUBLIC KEY-----\n{}\n-----END PUBLIC KEY-----\n", lines.join("\n"))
 }
@@ -224,16 +228,18 @@ fn private_key(pem: &str) -> Result<KeyPair, Defect> {
     found.next().and_then(|block| KeyPair::from_pem(&block).ok()).ok_or(Defect::Key)
 }
 
-/// Returns at least one block. Go would skip a truncated block and use the others.
+/// Parses all PEM blocks, and returns at least one. A damaged block is an error, because a Go
+/// program would silently skip it and use only the others.
 fn blocks(pem: &str) -> Result<Vec<Pem>, Defect> {
     let blocks: Vec<_> = Pem::iter_from_buffer(pem.as_bytes()).map_while(Result::ok).collect();
+    // Each parsed block has one BEGIN and one END line. Any other marker belongs to a damaged block.
     let markers = || pem.lines().filter(|line| line.starts_with('-'));
     let is_complete =
         markers().count() == 2 * blocks.len() && markers().all(|it| it.trim_end().ends_with("-----"));
     if is_complete && !blocks.is_empty() { Ok(blocks) } else { Err(Defect::Malformed) }
 }
 
-/// Returns at least one certificate.
+/// Parses the certificates among `blocks`. Returns at least one, so callers may take the first.
 fn certificates(blocks: &[Pem]) -> Result<Vec<X509Certificate<'_>>, Defect> {
     let parsed = blocks.iter().filter(|it| it.label == "CERTIFICATE").map(|it| it.parse_x509().ok());
     parsed.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty()).ok_or(Defect::Malformed)

@@ -106,7 +106,7 @@ pub fn evaluate(observed: &Observed, expected: &Expected, now: OffsetDateTime) -
     if expected.names.as_ref().is_some_and(|names| !same_names(names, &cert.contents.names)) {
         return RenewalDecision::Due(RenewalReason::NamesChanged);
     }
-    if expected.signer.is_some() && expected.signer != cert.issued_by {
+    if expected.signer.as_ref().is_some_and(|signer| cert.issued_by.as_ref() != Some(signer)) {
         return RenewalDecision::Due(RenewalReason::AuthorityReplaced);
     }
 
@@ -118,6 +118,7 @@ pub fn evaluate(observed: &Observed, expected: &Expected, now: OffsetDateTime) -
     }
 }
 
+/// Returns why a certificate must not be used, or `None` if it is usable.
 fn unusable(cert: &CertificateInfo, expected: &Expected, now: OffsetDateTime) -> Option<RenewalReason> {
     let CertificateContents { common_name, organization, usages, .. } = &cert.contents;
     if !cert.key_matches {
@@ -139,6 +140,7 @@ fn unusable(cert: &CertificateInfo, expected: &Expected, now: OffsetDateTime) ->
     }
 }
 
+/// Compares two lists of names, ignoring their order.
 fn same_names(one: &[SubjectAltName], other: &[SubjectAltName]) -> bool {
     let sorted = |names: &[SubjectAltName]| {
         let mut names = names.to_vec();

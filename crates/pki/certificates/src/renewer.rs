@@ -85,7 +85,8 @@ enum AttemptError {
 }
 
 impl AttemptError {
-    /// Returns what has failed, if the attempts for all certificates need it.
+    /// Returns the failed dependency if all certificates share it, or `None` if the failure may
+    /// concern only this certificate.
     fn dependency(&self) -> Option<RenewalDependency> {
         match self {
             Self::Request(RequestError::Unreachable { .. } | RequestError::UnexpectedResponse { .. }) => {
@@ -168,7 +169,7 @@ impl CertificateRenewer {
             self.obtain_certificate(*profile, *reload, progress).await?;
         }
 
-        let mut may_renew = true;
+        let mut has_renewal_failed = false;
         for needed in &self.configuration.shared_keys {
             let set = needed.set;
             let known = self.store.key_generation(set);
@@ -177,10 +178,10 @@ impl CertificateRenewer {
                     KeysReceived { set, client: &self.client, registry: &self.status_registry };
                 let keys = wait_for(&mut received, PACE, progress).await;
                 self.store.write_keys(set, &keys)?;
-            } else if may_renew {
-                // Keys from a previous run may predate a rotation. Try only once, because the
-                // certificate-authority may be down.
-                may_renew = self.renew_keys(needed, None).await;
+            } else if !has_renewal_failed {
+                // Keys from a previous run may predate a rotation. Give up after the first failure,
+                // because the certificate-authority may be down.
+                has_renewal_failed = !self.renew_keys(needed, None).await;
             }
             self.report_keys(needed);
         }
@@ -197,6 +198,8 @@ impl CertificateRenewer {
         }
     }
 
+    /// Waits for a new certificate of `profile`, unless the one on disk is usable. [`Self::run`]
+    /// renews a certificate that is only due.
     async fn obtain_certificate(
         &self,
         profile: Profile,
@@ -237,12 +240,13 @@ impl CertificateRenewer {
         let mut next_poll = Instant::now() + FIRST_POLL_DELAY;
         let mut poll_retries = Backoff::new(POLL_RETRY_DELAY, POLL_INTERVAL / 2);
         let mut files = FileChanges::default();
-        let mut is_copied = false;
+        let mut are_bundles_current = false;
+        // When to compare the keys with the published generations. `None` while they are current.
         let mut keys_due: Option<Instant> = None;
 
         loop {
-            if files.take() || !is_copied {
-                is_copied = self.follow_bundles(&mut certificates, &mut changes);
+            if files.take() || !are_bundles_current {
+                are_bundles_current = self.follow_bundles(&mut certificates, &mut changes);
                 self.follow_signers(&mut certificates);
                 keys_due.get_or_insert_with(Instant::now);
             }
@@ -314,6 +318,7 @@ impl CertificateRenewer {
     /// The subject and usages that a certificate of `profile` needs now.
     fn expected(&self, profile: Profile) -> crate::Expected {
         let published = RuntimeDirectory::published_generations(&self.configuration.published_trust);
+        // Until a number is published, the first admin group applies.
         let organization = profile.organization(published.admin_kubeconfig.unwrap_or(1));
         crate::Expected { organization, ..state::expected(profile, &self.configuration.instance, None) }
     }
@@ -372,7 +377,7 @@ impl CertificateRenewer {
     }
 
     /// Stores the current generation of a key set if it differs from the local generation. Returns
-    /// false on failure.
+    /// false on failure. `changes` is `None` at startup, when there is no child to notify yet.
     async fn renew_keys(&self, needed: &RequiredKeys, changes: Option<&mut Outbox>) -> bool {
         let set = needed.set;
         let known = self.store.key_generation(set);
@@ -409,6 +414,7 @@ impl CertificateRenewer {
         true
     }
 
+    /// Makes one attempt to replace `cert`. Reports the outcome, and sends the change on success.
     async fn renew(&self, cert: &mut CertificateState, reason: &RenewalReason, changes: &mut Outbox) {
         let profile = cert.profile;
         let has_new_signer = *reason == RenewalReason::AuthorityReplaced;
@@ -430,7 +436,8 @@ impl CertificateRenewer {
         cert.replaced(info, &self.configuration.instance, OffsetDateTime::now_utc());
         self.report(cert);
 
-        // A certificate from the previous CA blocks the CA rotation while it is in use.
+        // The CA rotation waits while the child uses a certificate from the previous CA. Restart a
+        // child that would otherwise take minutes to reload it.
         let blocks_rotation =
             has_new_signer && profile.is_apiserver_client() && cert.reload == ReloadBehavior::ReloadsLate;
         let reload = if blocks_rotation { ReloadBehavior::NeedsRestart } else { cert.reload };
@@ -445,7 +452,7 @@ impl CertificateRenewer {
         early: &mut Option<NewCertificate>,
     ) -> Result<CertificateInfo, AttemptError> {
         let (fresh, info) = self.issue(profile, early).await?;
-        if signer.is_some() && signer != info.issued_by.as_deref() {
+        if signer.is_some_and(|required| info.issued_by.as_deref() != Some(required)) {
             self.client.reconnect();
             return Err(AttemptError::StaleSigner);
         }
@@ -475,8 +482,10 @@ impl CertificateRenewer {
             }
             Err(error) => {
                 self.client.reconnect();
-                let is_first = early.as_ref().is_none_or(|early| fresh.not_before < early.not_before);
-                if fresh.not_before > now && is_first {
+
+                let is_not_yet_valid = fresh.not_before > now;
+                let is_earliest = early.as_ref().is_none_or(|early| fresh.not_before < early.not_before);
+                if is_not_yet_valid && is_earliest {
                     *early = Some(fresh);
                 }
                 Err(error)
@@ -517,6 +526,7 @@ struct CertificateIssued<'a> {
     renewer: &'a CertificateRenewer,
     /// A certificate from an earlier attempt that is not valid yet by the local clock.
     early: Option<NewCertificate>,
+    /// Why a new certificate is needed, for the status message.
     reason: String,
 }
 

@@ -25,7 +25,7 @@ pub enum LockError {
     /// The lock file cannot be used.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The holder is unknown, for this reason.
+    /// The lock was not acquired for this reason, and no holder is known.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -48,7 +48,8 @@ pub trait RestartLock {
 
 /// Waits 2 s for further changes, then acquires the lock.
 ///
-/// Returns `None` after [`RestartLock::timeout`]. Dropping the future cancels the wait.
+/// Returns `None` after [`RestartLock::timeout`], and the caller then restarts without the lock.
+/// Dropping the future cancels the wait.
 pub async fn acquire_restart_lock<T: RestartLock>(lock: &mut T, progress: &dyn Progress) -> Option<T::Guard> {
     tokio::time::sleep(DEBOUNCE).await;
 

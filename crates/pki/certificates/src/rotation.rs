@@ -67,7 +67,8 @@ impl fmt::Display for RotationTarget {
 
 /// The key and CA numbers that an operator has requested. Numbers start at 1.
 ///
-/// A number above the number in use starts a rotation. A lower number has no effect.
+/// A number above the number in use starts a rotation. A lower number has no effect, so the
+/// default of 0 requests nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct DesiredKeys {

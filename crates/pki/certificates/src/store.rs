@@ -127,11 +127,12 @@ impl RuntimeDirectory {
             .unwrap_or_default()
     }
 
-    /// Whether writing `keys` would change any of the files in `names`.
+    /// Whether writing `keys` would change any of the files in `names`. An unreadable file counts as
+    /// missing.
     pub(crate) fn would_change(&self, set: SharedKeySet, names: &[&str], keys: &SharedKeys) -> bool {
         names.iter().any(|name| {
-            let here = read_private(&self.shared_key(set, name), MAX_FILE_SIZE).ok();
-            here.as_deref() != keys.files.get(*name).map(String::as_bytes)
+            let stored = read_private(&self.shared_key(set, name), MAX_FILE_SIZE).ok();
+            stored.as_deref() != keys.files.get(*name).map(String::as_bytes)
         })
     }
 
@@ -141,11 +142,13 @@ impl RuntimeDirectory {
         let bundle = read_limited(&origin, MAX_FILE_SIZE)?;
         let text = String::from_utf8_lossy(&bundle);
 
-        // The chain comes first, so that a child that starts with a new bundle has its chain too.
+        // The chain is written first, so that a child that starts with a new bundle has its chain too.
         let mut copies = Vec::new();
         if authority == Authority::Cluster {
             copies.push((self.cluster_chain(), with_parents(&text)));
         }
+        // The parents have another PEM label. This copy omits them, because it also verifies
+        // clients.
         copies.push((self.trust(authority), pem_blocks(&text, "CERTIFICATE").concat()));
 
         copies.retain(|(path, pem)| !has_content(path, pem));
@@ -153,6 +156,7 @@ impl RuntimeDirectory {
             return Ok(false);
         }
 
+        // An empty or malformed bundle must not replace the copies.
         bundle_certificates(&bundle).map_err(|source| BundleError::Content { path: origin, source })?;
         for (path, pem) in &copies {
             write_public(path, pem.as_bytes())?;
@@ -189,6 +193,7 @@ pub(crate) enum BundleError {
     Content { path: PathBuf, source: ParseError },
 }
 
+/// Why a stored certificate, its key or its trust bundle cannot be used.
 #[derive(Debug, thiserror::Error)]
 enum Unreadable {
     #[error(transparent)]

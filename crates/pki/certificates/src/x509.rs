@@ -125,10 +125,19 @@ pub fn pem_blocks(text: &str, label: &str) -> Vec<String> {
     let begin = format!("-----BEGIN {label}-----");
     let end = format!("-----END {label}-----");
 
-    let blocks = text.split_inclusive(&end).filter(|block| block.ends_with(&end));
-    blocks.filter_map(|block| Some(format!("{}\n", &block[block.rfind(&begin)?..]))).collect()
+    let mut blocks = Vec::new();
+    for piece in text.split_inclusive(&end) {
+        // Comments and blocks with other labels can precede the block in its piece.
+        if piece.ends_with(&end)
+            && let Some(start) = piece.rfind(&begin)
+        {
+            blocks.push(format!("{}\n", &piece[start..]));
+        }
+    }
+    blocks
 }
 
+/// Decodes the `CERTIFICATE` blocks, and skips blocks with other labels.
 fn pems(bytes: &[u8]) -> Result<Vec<Pem>, ParseError> {
     let parsed: Result<Vec<Pem>, _> = Pem::iter_from_buffer(bytes).collect();
     let pems = parsed.map_err(|error| ParseError::new(format!("invalid PEM: {error}")))?;
@@ -139,12 +148,14 @@ fn x509(pem: &Pem) -> Result<X509Certificate<'_>, ParseError> {
     pem.parse_x509().map_err(|error| ParseError::new(format!("invalid X.509 certificate: {error}")))
 }
 
+/// Returns the public half of a private key.
 fn public_key(key_pem: &[u8]) -> Result<Vec<u8>, ParseError> {
     let text = str::from_utf8(key_pem).map_err(|_| ParseError::new("the private key is not PEM"))?;
     let key = rcgen::KeyPair::from_pem(text).map_err(|_| ParseError::new("the private key is invalid"))?;
     Ok(key.der_bytes().to_vec())
 }
 
+/// Returns the fingerprint of the CA in the bundle that signed `certificate`, if there is one.
 fn signer(certificate: &X509Certificate<'_>, bundle_pem: &[u8]) -> Result<Option<String>, ParseError> {
     for pem in &pems(bundle_pem)? {
         let authority = x509(pem)?;
@@ -179,9 +190,10 @@ fn contents(certificate: &X509Certificate<'_>) -> Result<CertificateContents, Pa
     }
 
     let names = match certificate.subject_alternative_name().map_err(malformed)? {
-        // A CA may have other kinds of names, such as an email address. Nothing depends on them.
+        // A CA may have other kinds of names, such as an email address. Those are skipped,
+        // because nothing depends on them.
         Some(extension) if certificate.is_ca() => {
-            extension.value.general_names.iter().flat_map(subject_alt_name).collect()
+            extension.value.general_names.iter().filter_map(|name| subject_alt_name(name).ok()).collect()
         }
         Some(extension) => {
             extension.value.general_names.iter().map(subject_alt_name).collect::<Result<_, _>>()?
@@ -198,6 +210,7 @@ fn contents(certificate: &X509Certificate<'_>) -> Result<CertificateContents, Pa
     })
 }
 
+/// Returns the first CN, or an empty string if it is missing or not text.
 pub(crate) fn common_name(name: &x509_parser::x509::X509Name<'_>) -> String {
     name.iter_common_name().next().and_then(|name| name.as_str().ok()).unwrap_or_default().to_owned()
 }

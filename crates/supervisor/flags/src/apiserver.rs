@@ -94,7 +94,7 @@ pub struct ApiserverFlags {
 
 pub(crate) const RESERVED_SERVICE_SUBNET: Reservation =
     Reservation::because("several components must agree on it").value("network.serviceSubnets");
-const ADDRESS: &str = "probes and other replicas must reach the API server there";
+const ADDRESS_REASON: &str = "probes and other replicas must reach the API server there";
 const RESERVED_ISSUER: Reservation = Reservation::because("the supervisor derives other flags from it")
     .value("apiServer.serviceAccountIssuers");
 const RESERVED_JWT: Reservation =
@@ -121,7 +121,7 @@ const RESERVED: Reserved = &[
     ("etcd-keyfile", FILE),
     (
         "bind-address",
-        Reservation::because(ADDRESS).values(Alternatives {
+        Reservation::because(ADDRESS_REASON).values(Alternatives {
             chart: Some("listenAddress"),
             custom_chart: Some("listenAddress"),
             up: Some("advertise.endpoints.addresses"),
@@ -129,7 +129,7 @@ const RESERVED: Reserved = &[
     ),
     (
         "secure-port",
-        Reservation::because(ADDRESS).values(Alternatives {
+        Reservation::because(ADDRESS_REASON).values(Alternatives {
             chart: Some("apiServer.service.port"),
             custom_chart: Some("instance.ports.secure"),
             up: Some("apiServer.service.port"),
@@ -137,7 +137,7 @@ const RESERVED: Reserved = &[
     ),
     (
         "advertise-address",
-        Reservation::because(ADDRESS).values(Alternatives {
+        Reservation::because(ADDRESS_REASON).values(Alternatives {
             chart: Some("apiServer.externalAddresses"),
             custom_chart: Some("instance.addresses"),
             up: Some("advertise.endpoints.addresses"),
@@ -188,7 +188,8 @@ const RESERVED_EGRESS: Reservation =
 
 pub(crate) const RULES: Rules = Rules {
     reserved: &[RESERVED],
-    // The order of these lists has no effect. The supervisor's probes need the default headers.
+    // These lists can be merged, because their order has no effect. The default headers must stay,
+    // because the supervisor's probes use them.
     extended: &["enable-admission-plugins", "requestheader-username-headers", "requestheader-group-headers"],
     supersedes: &[("authorization-config", "authorization-mode")],
 };
@@ -214,9 +215,9 @@ pub fn kube_apiserver(
         .set("profiling", false)
         // There is no kube-proxy where the API server runs, so hosted ClusterIPs are unreachable.
         .set("enable-aggregator-routing", true);
-    serving(&mut arguments, flags);
-    tokens(&mut arguments, flags);
-    outbound(&mut arguments, flags);
+    add_serving_flags(&mut arguments, flags);
+    add_token_flags(&mut arguments, flags);
+    add_outbound_flags(&mut arguments, flags);
 
     // kube-apiserver exits if a plugin is both enabled and disabled.
     if !entries(user, "disable-admission-plugins")?.iter().any(|plugin| plugin == "NodeRestriction") {
@@ -255,7 +256,7 @@ pub fn kube_apiserver(
     Ok(argv)
 }
 
-fn serving(arguments: &mut Arguments, flags: &ApiserverFlags) {
+fn add_serving_flags(arguments: &mut Arguments, flags: &ApiserverFlags) {
     arguments
         .file("tls-cert-file", &flags.serving.certificate)
         .file("tls-private-key-file", &flags.serving.key)
@@ -269,13 +270,14 @@ fn serving(arguments: &mut Arguments, flags: &ApiserverFlags) {
         .set("requestheader-extra-headers-prefix", "X-Remote-Extra-");
 }
 
-fn tokens(arguments: &mut Arguments, flags: &ApiserverFlags) {
+fn add_token_flags(arguments: &mut Arguments, flags: &ApiserverFlags) {
     for issuer in &flags.service_account_issuers {
         arguments.set("service-account-issuer", issuer);
     }
 
-    // The default is the address of whichever replica answers. Other issuers have no discovery
-    // document, and kube-apiserver accepts only an https URL here.
+    // Publish the keys' URL under the issuer. By default, it has the address of whichever replica
+    // answers. An issuer that is not an https URL has no discovery document, and kube-apiserver would
+    // reject it in this flag.
     if let Some(issuer) = flags.service_account_issuers.first().filter(|it| it.starts_with("https://")) {
         arguments.set("service-account-jwks-uri", format!("{}{JWKS_PATH}", issuer.trim_end_matches('/')));
     }
@@ -285,7 +287,8 @@ fn tokens(arguments: &mut Arguments, flags: &ApiserverFlags) {
         .file("service-account-signing-key-file", &flags.service_account.signing_key);
 }
 
-fn outbound(arguments: &mut Arguments, flags: &ApiserverFlags) {
+/// Adds the flags for requests to aggregated API servers and to kubelets.
+fn add_outbound_flags(arguments: &mut Arguments, flags: &ApiserverFlags) {
     arguments
         .file("proxy-client-cert-file", &flags.front_proxy_certificate)
         .file("proxy-client-key-file", &flags.front_proxy_key)

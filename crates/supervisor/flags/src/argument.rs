@@ -74,7 +74,7 @@ impl Rules {
     }
 }
 
-/// The name of a flag without dashes, and its value.
+/// The name of a flag without dashes, and its value. A bare `--flag` has none.
 type Flag = (String, Option<String>);
 
 fn contains(flags: &[Flag], name: &str) -> bool {
@@ -133,7 +133,9 @@ impl Arguments {
             }
         }
 
+        // A standalone flag replaces the supervisor's flag of the same name.
         self.flags.retain(|(name, _)| !contains(&standalone, name) && !rules.is_superseded(name, &given));
+
         for (name, value) in &mut self.flags {
             if let (Some(entries), Some(value)) = (added_entries.get(name.as_str()), value.as_mut()) {
                 *value = union(value, entries);
@@ -154,9 +156,10 @@ impl Arguments {
     }
 }
 
-fn union(defaults: &str, user_value: &[&str]) -> String {
+/// Appends to the comma-separated list `defaults` each of the `user_entries` that it lacks.
+fn union(defaults: &str, user_entries: &[&str]) -> String {
     let mut entries: Vec<&str> = defaults.split(',').collect();
-    for entry in user_value {
+    for entry in user_entries {
         if !entry.is_empty() && !entries.contains(entry) {
             entries.push(entry);
         }
@@ -172,8 +175,13 @@ pub fn entries(user: &[String], flag: &str) -> Result<Vec<String>, ArgumentError
 }
 
 /// Returns the value of the last occurrence of `flag`, which is given without dashes.
+///
+/// Returns `None` if the flag is absent or has no value, and also if the arguments are malformed.
+/// Rendering the command line reports that error.
 pub fn flag_value(user: &[String], flag: &str) -> Option<String> {
-    parse(user).ok()?.into_iter().rfind(|(name, _)| name == flag)?.1
+    let given = parse(user).ok()?;
+    let (_, value) = given.into_iter().rfind(|(name, _)| name == flag)?;
+    value
 }
 
 /// Parses `--flag=value`, `--flag value`, `--flag` and Go's single-dash forms into names and values.

@@ -16,7 +16,7 @@ pub struct CloudControllerManagerFlags {
 const RULES: Rules = Rules {
     reserved: &[leader_elected::RESERVED],
     extended: &[],
-    // A user who names the range of the routes gets upstream's default, which is on.
+    // With the user's `--cluster-cidr`, routes can work, so they keep upstream's default, which is on.
     supersedes: &[("cluster-cidr", "configure-cloud-routes")],
 };
 

@@ -79,10 +79,13 @@ pub fn kube_controller_manager(
     arguments.emulate(version).join(user, &RULES)
 }
 
-/// Without any controller, kube-controller-manager still leads and passes its probes.
+/// Rejects a `--controllers` that only disables controllers. Nothing else would reveal that mistake:
+/// without any controller, kube-controller-manager still leads and passes its probes.
 fn check_controllers(user: &[String]) -> Result<(), ArgumentError> {
     let names = entries(user, "controllers")?;
-    if names.is_empty() || names.iter().any(|name| !name.starts_with('-')) {
+    let keeps_default = names.is_empty();
+    let enables_any = names.iter().any(|name| !name.starts_with('-'));
+    if keeps_default || enables_any {
         return Ok(());
     }
     Err(ArgumentError::NoControllers { list: names.join(",") })

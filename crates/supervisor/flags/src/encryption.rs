@@ -70,7 +70,7 @@ pub enum EncryptionKeyError {
     /// There is no key to encrypt with.
     #[error("the list of encryption keys is empty")]
     Empty,
-    /// A name is empty or used twice.
+    /// A name is empty, is used twice, or contains a colon, which ends the name in a stored value.
     #[error("encryption key name {name:?} is empty, used twice, or contains a colon")]
     Name { name: String },
     /// Wrong length or encoding.
@@ -101,9 +101,10 @@ pub fn encryption_keys(bytes: &[u8]) -> Result<Vec<EncryptionKey>, EncryptionKey
 
 /// Renders the file. The first provider encrypts. `identity` keeps unencrypted objects readable.
 ///
-/// All other resources are written unencrypted, but can be decrypted with the keys. Otherwise a
-/// change of the list would make objects unreadable: for old replicas during the rollout, and for
-/// all replicas after a removal. kube-apiserver does not accept a KMS plugin in a second entry.
+/// A second entry covers all other resources. They are written unencrypted, but can be decrypted with
+/// the keys. Otherwise a change of `settings.resources` would make objects unreadable: for old replicas
+/// during the rollout, and for all replicas after a removal. That entry lacks the KMS plugin, because
+/// kube-apiserver does not accept the same plugin twice.
 pub fn encryption_configuration(keys: &[EncryptionKey], settings: &EncryptionSettings) -> Value {
     let keys: Vec<Value> = keys.iter().map(|key| json!({ "name": key.name, "secret": key.secret })).collect();
     let secretbox = json!({ "secretbox": { "keys": keys } });
@@ -117,7 +118,7 @@ pub fn encryption_configuration(keys: &[EncryptionKey], settings: &EncryptionSet
             "endpoint": format!("unix://{}", kms.socket.display()),
             "timeout": crate::apiserver::go_duration(kms.timeout),
         });
-        // A plugin that only decrypts comes after secretbox.
+        // An encrypting plugin comes first (0). One that only decrypts comes after secretbox (1).
         let position = usize::from(kms.decrypt_only);
         providers.insert(position, json!({ "kms": plugin }));
     }

@@ -132,8 +132,8 @@ pub(crate) const RULES: Rules =
 
 /// Returns etcd's arguments, merged with the `user`'s extra arguments.
 ///
-/// `InitialCorruptCheck` is left to the user: members that start together query each other before
-/// any of them serves, and wait 7 s for each peer.
+/// The feature gate `InitialCorruptCheck` stays off unless the user sets it. With it, members that start
+/// together query each other before any of them serves, and wait 7 s for each peer.
 pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentError> {
     let initial_cluster: Vec<String> =
         flags.initial_cluster.iter().map(|(name, peer_url)| format!("{name}={peer_url}")).collect();

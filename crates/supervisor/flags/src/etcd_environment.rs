@@ -40,11 +40,13 @@ pub fn with_etcd_environment(
 
         let prefix = format!("--{flag}=");
         let Some(index) = arguments.iter().position(|argument| argument.starts_with(&prefix)) else {
+            // The supervisor has no default for this flag, so etcd inherits the variable as it is.
             continue;
         };
         let default = arguments.remove(index).split_off(prefix.len());
 
-        // etcd no longer gets the default as a flag, so the variable must carry it where it applies.
+        // etcd no longer gets the default as a flag, so the variable must carry it: in place of an
+        // empty value, or in front of the user's entries of a list. Any other value replaces it.
         if value.is_empty() {
             environment.insert(name, default);
         } else if etcd::RULES.extended.contains(&flag.as_str()) {

@@ -8,7 +8,8 @@ use crate::argument::{ArgumentError, parse};
 use crate::reserved::{GENERAL, Launcher, Reservation, Reserved, find};
 use crate::{apiserver, controller_manager, etcd, konnectivity, leader_elected, scheduler};
 
-/// Returns the reserved flags of a component, by name or by prefix and `*`.
+/// Returns the reserved flags of a component, by name or by prefix and `*`. A component without an
+/// upstream binary has none.
 pub fn reserved_flags(component: Component) -> BTreeMap<&'static str, Reservation> {
     let tables: &[Reserved] = match component {
         Component::Etcd => etcd::RULES.reserved,

@@ -60,7 +60,8 @@ impl Reservation {
         let reason = self.reason;
         let Some(key) = self.alternative(launcher) else { return format!("{reason}; remove it") };
 
-        // Only the supervisor checks etcd's environment, so a user of `pilothouse up` can read this too.
+        // A supervisor always assumes a custom chart. But only the supervisor checks etcd's environment,
+        // so this message can also reach a user of `pilothouse up`, who cannot set the key.
         if launcher == Launcher::CustomChart && self.alternatives.up.is_none() {
             return format!("{reason}; remove it, and in a custom chart set {key} instead");
         }

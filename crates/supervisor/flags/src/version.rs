@@ -70,9 +70,10 @@ impl KubernetesVersion {
         Ok(Self { binary, emulated: None })
     }
 
-    /// Applies `emulatedVersion` to the version of a binary (`docs/design/settings.md#emulation`). The
-    /// binary's own minor version is rejected too, because it would finish an upgrade that the operator
-    /// expects to be reversible.
+    /// Applies `emulatedVersion` to the version of a binary (`docs/design/settings.md#emulation`).
+    ///
+    /// Only the previous minor version is accepted. The binary's own minor version would finish an
+    /// upgrade that the operator expects to be reversible.
     pub fn emulating(self, emulated: Option<Self>) -> Result<Self, VersionError> {
         let binary = Self { emulated: None, ..self };
         let Some(emulated) = emulated.map(Self::effective) else { return Ok(binary) };
@@ -106,6 +107,7 @@ impl KubernetesVersion {
 impl std::str::FromStr for KubernetesVersion {
     type Err = VersionError;
 
+    /// Parses a setting. Unlike [`Self::parse`], this accepts no prefix and no vendor's suffix.
     fn from_str(text: &str) -> Result<Self, VersionError> {
         let is_exact = Release::parse(text).is_ok_and(|it| it.to_string() == text);
         if is_exact { Self::parse(text) } else { Err(VersionError::Malformed) }
@@ -174,8 +176,13 @@ impl Release {
     /// emulated patch version, so that is 0.
     pub fn served(git_version: &str, emulation_minor: Option<&str>) -> Result<Self, VersionError> {
         let binary = Self::parse(git_version)?;
-        let emulated = emulation_minor.and_then(|it| it.parse().ok()).filter(|it| *it < binary.minor);
-        Ok(emulated.map_or(binary, |minor| Self { minor, patch: 0, stage: Stage::Final, ..binary }))
+        match emulation_minor.and_then(|text| text.parse::<u32>().ok()) {
+            Some(minor) if minor < binary.minor => {
+                Ok(Self { minor, patch: 0, stage: Stage::Final, ..binary })
+            }
+            // Only an older minor version means that the server emulates.
+            _ => Ok(binary),
+        }
     }
 
     /// Returns 37 for 1.37.2.

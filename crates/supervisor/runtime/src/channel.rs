@@ -25,7 +25,8 @@ use tokio::time::{sleep, timeout};
 
 /// The name of the socket in the runtime directory.
 const SOCKET: &str = "control.sock";
-/// Holds a chunk of 2 MiB and one more page of 4 MiB, or one more value of etcd's suggested maximum of 10 MiB.
+/// Largest part of a message, in bytes. A restore sends chunks of 2 MiB. A chunk can exceed that by one page
+/// of 4 MiB, or by one value of etcd's suggested maximum of 10 MiB.
 const MAX_PART_BYTES: u32 = 32 << 20;
 /// How long a new connection waits for the previous session to end. The end of a client's previous
 /// connection can arrive after the start of its next one.
@@ -41,7 +42,7 @@ pub enum ChannelError {
     /// The other side is unresponsive.
     #[error("no response within {0:?}")]
     Timeout(Duration),
-    /// The message is not quoted, because it can hold a key.
+    /// A message is malformed or too large. The error does not quote it, because it can hold a key.
     #[error("unexpected message; use the same version of Pilothouse for the command and the control plane")]
     Unexpected,
     /// The instance has another client.
@@ -55,6 +56,7 @@ pub enum ChannelError {
     Failed(String),
 }
 
+/// The JSON part of a message. The receiver turns `Failed` and `Busy` into a [`ChannelError`].
 #[derive(Serialize, Deserialize)]
 enum Envelope<T> {
     Message(T),
@@ -109,6 +111,7 @@ impl Channel {
         let json = serde_json::to_vec(envelope).map_err(|_| ChannelError::Unexpected)?;
         let mut bytes = Vec::new();
         for part in [&json, data] {
+            // If the length does not fit, the receiver rejects the part as too large.
             bytes.extend(u32::try_from(part.len()).unwrap_or(u32::MAX).to_be_bytes());
             bytes.extend_from_slice(part);
         }
@@ -175,7 +178,7 @@ pub async fn serve_concurrently<E: std::error::Error>(
     let respond = |mut channel: Channel| async move {
         let result = Box::pin(session(&mut channel)).await;
         if let Err(error) = result {
-            // The client prints the error. If it has left, that was the error.
+            // The client prints the error. If this write fails, the client is gone and cannot be told.
             let _has_left = channel.write(&Envelope::<()>::Failed(error_chain(&error)), &[]).await;
         }
     };
@@ -189,6 +192,7 @@ pub async fn serve_concurrently<E: std::error::Error>(
     }
 }
 
+/// Waits for the next client. After an error, it pauses and tries again.
 async fn accept(listener: &UnixListener, idle_timeout: Duration) -> Channel {
     loop {
         match listener.accept().await {
@@ -219,7 +223,7 @@ impl Connect {
     }
 }
 
-/// Flushes each chunk, because stdout is line-buffered.
+/// Copies `source` to stdout until it ends. Flushes each chunk, because stdout is line-buffered.
 async fn copy_to_stdout(source: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
     let mut stdout = tokio::io::stdout();
     let mut chunk = Vec::with_capacity(RELAY_BUFFER_BYTES);

@@ -36,6 +36,8 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    /// Returns every credential with its reload behavior. [`Changed`] only identifies the
+    /// credential here.
     pub(crate) fn items(&self) -> impl Iterator<Item = (Changed, ReloadBehavior)> {
         let certificates = self.certificates.iter().map(|(it, reload)| (Changed::Certificate(*it), *reload));
         let bundles = self.bundles.iter().map(|(it, reload)| (Changed::Bundle(*it), *reload));

@@ -85,11 +85,12 @@ pub(super) fn last_restart(pod: &Pod) -> Option<String> {
     Some(describe_restart(timestamp(exit.finished_at.as_ref()?)?, &why))
 }
 
-/// The termination message can be a log, so only its last line is used.
+/// Returns the last line of the termination message, which can be a whole log.
 fn last_line(terminated: &ContainerStateTerminated) -> Option<&str> {
     terminated.message.as_deref()?.trim_end().lines().next_back()
 }
 
+/// Returns the state of a Pod that is held up by an init container, or `None` if it is not.
 pub(super) fn in_an_init_container(pod: &Pod) -> Option<PodState> {
     let status = pod.status.as_ref()?;
     let unfinished = status.init_container_statuses.iter().flatten().find(|container| !is_done(container))?;
@@ -113,6 +114,7 @@ fn is_done(container: &ContainerStatus) -> bool {
         || (container.started == Some(true) && state.is_some_and(|state| state.running.is_some()))
 }
 
+/// Returns why the main container is not running, or `None` if it runs.
 pub(super) fn in_its_container(pod: &Pod) -> Option<PodState> {
     match main_status(pod) {
         Some(status) => not_running(pod, status, "container"),
@@ -125,25 +127,26 @@ pub(super) fn in_its_container(pod: &Pod) -> Option<PodState> {
     }
 }
 
-/// Explains why a container is not running.
+/// Explains why a container is not running, or returns `None` if it runs. `kind` is what messages
+/// call the container.
 fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<PodState> {
     let state = container.state.clone().unwrap_or_default();
     let since_not_ready = pod.condition("Ready").and_then(since);
 
     if let Some(terminated) = state.terminated {
         let text = format!("{kind} {} {}", container.name, describe_exit(&terminated));
-        let word = terminated.reason.clone().unwrap_or_else(|| "Error".to_owned());
+        let kubelet_reason = terminated.reason.clone().unwrap_or_else(|| "Error".to_owned());
         return Some(PodState::new(
             Cause::Exited,
-            RowState::Kubernetes(word),
+            RowState::Kubernetes(kubelet_reason),
             text,
             terminated.finished_at.as_ref().and_then(timestamp),
         ));
     }
 
     let waiting = state.waiting?;
-    let word = waiting.reason.unwrap_or_else(|| "Pending".to_owned());
-    if matches!(word.as_str(), "ContainerCreating" | "PodInitializing" | "Pending") {
+    let kubelet_reason = waiting.reason.unwrap_or_else(|| "Pending".to_owned());
+    if matches!(kubelet_reason.as_str(), "ContainerCreating" | "PodInitializing" | "Pending") {
         if has_sandbox(pod) {
             let text = format!("{} is pulling the image of {kind} {}", node(pod), container.name);
             return Some(PodState::new(Cause::Pulling, RowState::Pending, text, since_not_ready));
@@ -152,21 +155,21 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
         return Some(PodState::new(Cause::Preparing, RowState::Pending, text, since_not_ready));
     }
 
-    let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
-    let text = match (last, waiting.message) {
+    let last_exit = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
+    let text = match (last_exit, waiting.message) {
         // The kubelet's message gives only the backoff time, not the cause.
-        (Some(last), _) => format!("{kind} {} {}", container.name, describe_exit(last)),
+        (Some(exit), _) => format!("{kind} {} {}", container.name, describe_exit(exit)),
         (None, Some(message)) => format!("{kind} {}: {message}", container.name),
         (None, None) => format!("{kind} {} is not starting", container.name),
     };
 
-    let since = last.and_then(|last| timestamp(last.finished_at.as_ref()?)).or(since_not_ready);
-    let cause = match word.as_str() {
+    let since = last_exit.and_then(|exit| timestamp(exit.finished_at.as_ref()?)).or(since_not_ready);
+    let cause = match kubelet_reason.as_str() {
         "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => Cause::Image,
-        _ if last.is_some() => Cause::Exited,
+        _ if last_exit.is_some() => Cause::Exited,
         _ => Cause::Kubelet,
     };
-    Some(PodState::new(cause, RowState::Kubernetes(word), text, since))
+    Some(PodState::new(cause, RowState::Kubernetes(kubelet_reason), text, since))
 }
 
 /// Returns whether the Pod has its volumes and its network.
@@ -187,7 +190,7 @@ pub(super) fn describe_exit(terminated: &ContainerStateTerminated) -> String {
         text = format!("{text}: {reason}");
     }
 
-    // A killed process has not logged why.
+    // The last line of a killed process says nothing about the kill.
     if terminated.exit_code != EXIT_CODE_KILLED
         && let Some(line) = last_line(terminated)
     {

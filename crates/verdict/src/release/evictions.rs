@@ -17,7 +17,16 @@ const SHORT_LIFE: Duration = Duration::hours(1);
 /// The reason of both the Pod's status and the kubelet's Event.
 const EVICTED: &str = "Evicted";
 
-/// Describes the last eviction among a component's `pods`, if the next one is likely.
+/// The eviction of a short-lived Pod. Evictions are ordered by time, the latest last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Eviction<'a> {
+    at: OffsetDateTime,
+    /// The kubelet's explanation.
+    message: &'a str,
+}
+
+/// Describes the last recent eviction among a component's `pods`. Only short-lived Pods count,
+/// because their replacements are likely to be evicted too.
 pub(super) fn describe(
     component: Component,
     pods: &[&Pod],
@@ -26,8 +35,8 @@ pub(super) fn describe(
 ) -> Option<String> {
     let evictions =
         pods.iter().filter_map(|pod| of_finished_pod(pod, pods).or_else(|| of_predecessor(pod, events)));
-    let (_, why) = evictions.filter(|(at, _)| now - *at < REPORTED_FOR).max()?;
-    Some(format!("a kubelet evicts the Pods of {component}: {}", why.trim_end()))
+    let last = evictions.filter(|eviction| now - eviction.at < REPORTED_FOR).max()?;
+    Some(format!("a kubelet evicts the Pods of {component}: {}", last.message.trim_end()))
 }
 
 /// Returns whether a Pod can have replaced one whose eviction is still a problem.
@@ -35,16 +44,17 @@ pub(super) fn is_new(pod: &Pod, now: OffsetDateTime) -> bool {
     created(pod).is_some_and(|at| now - at < REPORTED_FOR)
 }
 
-/// Returns the time and the message of the eviction of a short-lived Pod. A Deployment keeps its
-/// evicted Pods. They stop counting when no live Pod has their template, because the change may
-/// have removed the cause.
-fn of_finished_pod<'a>(pod: &'a Pod, all: &[&Pod]) -> Option<(OffsetDateTime, &'a str)> {
+/// Returns the eviction of `pod` itself, if it was short-lived. A Deployment keeps its evicted
+/// Pods. They stop counting when no live Pod has their template, because the new template may have
+/// removed the cause.
+fn of_finished_pod<'a>(pod: &'a Pod, all: &[&Pod]) -> Option<Eviction<'a>> {
     let status = pod.status.as_ref()?;
     if !pod.is_finished() || status.reason.as_deref() != Some(EVICTED) {
         return None;
     }
 
-    // A Pod that the kubelet did not admit has no conditions.
+    // The last change of a condition stands for the time of the eviction. A Pod that the kubelet
+    // did not admit has no conditions, and was evicted when it was created.
     let created_at = created(pod)?;
     let evicted_at = status.conditions.iter().flatten().filter_map(since).max().unwrap_or(created_at);
     if evicted_at - created_at >= SHORT_LIFE {
@@ -56,13 +66,13 @@ fn of_finished_pod<'a>(pod: &'a Pod, all: &[&Pod]) -> Option<(OffsetDateTime, &'
     if !all.iter().any(|other| is_alive(other) && other.metadata.owner_references == *owners) {
         return None;
     }
-    Some((evicted_at, status.message.as_deref().unwrap_or_default()))
+    Some(Eviction { at: evicted_at, message: status.message.as_deref().unwrap_or_default() })
 }
 
-/// Returns the time and the message of the eviction of a short-lived earlier Pod with this name. A
-/// StatefulSet deletes an evicted Pod and reuses its name, so only Events remain. They do not have
-/// the Pod's age, which follows from the eviction before.
-fn of_predecessor<'a>(pod: &Pod, events: &'a [Event]) -> Option<(OffsetDateTime, &'a str)> {
+/// Returns the eviction of a short-lived earlier Pod with this name. A StatefulSet deletes an
+/// evicted Pod and reuses its name, so only Events remain. They lack the Pod's age, so it counts as
+/// short-lived if another Pod of that name was evicted shortly before.
+fn of_predecessor<'a>(pod: &Pod, events: &'a [Event]) -> Option<Eviction<'a>> {
     let evictions = events
         .iter()
         .filter(|event| is_eviction_of(event, name_of(&pod.metadata)))
@@ -73,7 +83,7 @@ fn of_predecessor<'a>(pod: &Pod, events: &'a [Event]) -> Option<(OffsetDateTime,
     if !earlier.any(|(before, _)| evicted_at - before < SHORT_LIFE) {
         return None;
     }
-    Some((evicted_at, last.message.as_deref().unwrap_or_default()))
+    Some(Eviction { at: evicted_at, message: last.message.as_deref().unwrap_or_default() })
 }
 
 fn is_eviction_of(event: &Event, pod_name: &str) -> bool {

@@ -5,7 +5,8 @@ use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodCondition, 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use time::OffsetDateTime;
 
-/// Requires the health port, because a parent chart can have its own etcd with the same labels.
+/// Returns the component of a Pod or workload. The label alone is not enough, because a parent
+/// chart can have its own etcd with the same labels. A container must also have the health port.
 pub(super) fn component_of(metadata: &ObjectMeta, spec: &PodSpec) -> Option<Component> {
     main_container(spec)?;
     let label = metadata.labels.as_ref()?.get(labels::COMPONENT)?;
@@ -44,6 +45,7 @@ pub(super) fn since(condition: &PodCondition) -> Option<OffsetDateTime> {
     timestamp(condition.last_transition_time.as_ref()?)
 }
 
+/// Names the Pod's node for a message: "node NAME", or "the node" if it has none.
 pub(super) fn node(pod: &Pod) -> String {
     let name = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
     name.map_or_else(|| "the node".to_owned(), |name| format!("node {name}"))

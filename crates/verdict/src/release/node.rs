@@ -34,6 +34,7 @@ pub(super) fn failures(
         .collect()
 }
 
+/// Returns the problem of one node, if its `pods` show that it has failed.
 fn failure(
     node: &str,
     pods: &[&Pod],
@@ -51,7 +52,8 @@ fn failure(
         ));
     }
 
-    // Kubernetes takes almost a minute to mark the Pods.
+    // Kubernetes takes almost a minute to mark the Pods of a lost node. Until then, missing
+    // responses are the only evidence.
     if !seems_unreachable(pods, answers, now) {
         return None;
     }
@@ -80,13 +82,20 @@ fn seems_unreachable(pods: &[&Pod], answers: &BTreeMap<String, Answer>, now: Off
             Some(Err(_)) | None => {}
         }
     }
+    // One unresponsive Pod may have a fault of its own.
     unresponsive > 1
 }
 
 /// Returns whether the kubelet has last reported the Pod as ready, and the Pod was not just deleted.
 fn should_respond(pod: &Pod, now: OffsetDateTime) -> bool {
+    let is_ready = pod.condition("Ready").is_some_and(|ready| ready.status == "True");
+    is_ready && !was_just_deleted(pod, now)
+}
+
+/// Returns whether the Pod's deletion was requested less than [`STATUS_DELAY`] ago.
+fn was_just_deleted(pod: &Pod, now: OffsetDateTime) -> bool {
+    // The deletion timestamp is the end of the grace period, so the request was `grace` earlier.
     let grace = Duration::seconds(pod.metadata.deletion_grace_period_seconds.unwrap_or(0));
     let due = pod.metadata.deletion_timestamp.as_ref().and_then(timestamp);
-    pod.condition("Ready").is_some_and(|ready| ready.status == "True")
-        && due.is_none_or(|due| now - due >= STATUS_DELAY.saturating_sub(grace))
+    due.is_some_and(|due| now - due < STATUS_DELAY.saturating_sub(grace))
 }

@@ -27,6 +27,8 @@ const DELETION_MARGIN: Duration = Duration::seconds(30);
 const NO_VOLUME: [&str; 3] =
     ["unbound immediate PersistentVolumeClaims", "available persistent volumes", "binding volumes"];
 
+/// Returns the row of a Pod. `answer` is `None` if its supervisor was not asked, for example
+/// because its container does not run.
 pub(super) fn row(
     pod: &Pod,
     component: Component,
@@ -40,9 +42,9 @@ pub(super) fn row(
     };
 
     let PodState { cause, state, reason, since } = pod_state(pod, component, failure, now);
-    let known = InstanceStatus {
+    let from_kubernetes = InstanceStatus {
         cause,
-        // Without a time, a normal step could never take too long.
+        // The verdict limits how long a step may take, and needs a start time for that.
         since: since.or_else(|| timestamp(pod.metadata.creation_timestamp.as_ref()?)),
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         endpoint: endpoint(pod),
@@ -52,16 +54,20 @@ pub(super) fn row(
     };
 
     let Some(document) = document else {
-        return InstanceStatus { problems: rejection(pod, component).into_iter().collect(), ..known };
+        return InstanceStatus {
+            problems: rejection(pod, component).into_iter().collect(),
+            ..from_kubernetes
+        };
     };
 
-    let mut reported = known.reported_by(*document, now);
+    let mut reported = from_kubernetes.reported_by(*document, now);
     if let Some(restart) = last_restart(pod) {
         reported.details.entry(LAST_RESTART_DETAIL.to_owned()).or_insert(restart);
     }
 
     match unready_reason(pod, component, now) {
-        // The observation of an earlier wait is unrelated to this reason.
+        // `last_observation` is left from an earlier wait of the supervisor, and would be shown as
+        // if it explained this reason.
         Some((cause, reason)) if reported.ready => {
             InstanceStatus { ready: false, cause, reason, last_observation: None, ..reported }
         }
@@ -155,29 +161,31 @@ fn finished(pod: &Pod) -> Option<PodState> {
     ))
 }
 
+/// Returns the state of a Pod that has no node yet.
 fn unscheduled(pod: &Pod) -> Option<PodState> {
     if pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some()) {
         return None;
     }
 
     let scheduled = pod.condition("PodScheduled");
-    let state = scheduled.and_then(|condition| condition.reason.clone());
-    let reason = scheduled.and_then(|condition| condition.message.clone());
-    if let Some(message) = reason.as_deref().filter(|it| waits_for_cordoned_node(it)) {
-        let reason = format!("waiting for a cordoned node, which may have the Pod's volume: {message}");
+    let reason = scheduled.and_then(|condition| condition.reason.clone());
+    let message = scheduled.and_then(|condition| condition.message.clone());
+    if let Some(message) = message.as_deref().filter(|it| waits_for_cordoned_node(it)) {
+        let text = format!("waiting for a cordoned node, which may have the Pod's volume: {message}");
         let since = scheduled.and_then(since);
-        return Some(PodState::new(Cause::Cordoned, RowState::Pending, reason, since));
+        return Some(PodState::new(Cause::Cordoned, RowState::Pending, text, since));
     }
 
-    let cause = match (&state, &reason) {
+    let cause = match (&reason, &message) {
+        // The scheduler has not tried to place the Pod yet.
         (None, _) => Cause::Preparing,
         (_, Some(message)) if NO_VOLUME.iter().any(|it| message.contains(it)) => Cause::NoVolume,
         _ => Cause::Unschedulable,
     };
     Some(PodState::new(
         cause,
-        state.map_or(RowState::Pending, RowState::Kubernetes),
-        reason.unwrap_or_else(|| "the Pod is not scheduled yet".to_owned()),
+        reason.map_or(RowState::Pending, RowState::Kubernetes),
+        message.unwrap_or_else(|| "the Pod is not scheduled yet".to_owned()),
         scheduled.and_then(since),
     ))
 }

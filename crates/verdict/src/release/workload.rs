@@ -39,6 +39,7 @@ pub(super) struct Workload {
     blocked_by: Option<String>,
     /// Why the controller cannot create a Pod. A StatefulSet has only Events for that.
     rejection: Option<Cause>,
+    /// When the spec or the status was last written.
     changed: Option<OffsetDateTime>,
 }
 
@@ -102,7 +103,7 @@ impl Workload {
             pods: status.replicas,
             updated: status.updated_replicas.unwrap_or(0),
             observed: is_observed(&set.metadata, status.observed_generation),
-            // etcd's leader reports why its rollout waits.
+            // etcd's leader drives this rollout, and itself reports why it waits.
             min_ready: None,
             rejection: None,
             changed: last_change(&set.metadata),
@@ -198,18 +199,21 @@ impl Workload {
     /// Returns whether the controller should have taken its next step long ago. An unready or
     /// stopping Pod has its own row and its own limit.
     fn is_stalled(&self, pods: &[&Pod], now: OffsetDateTime) -> bool {
-        let wait = if self.observed { self.min_ready } else { Some(Duration::ZERO) };
-        let (Some(wait), Some(changed)) = (wait, self.changed) else { return false };
+        // A controller should observe a new spec at once, even if it does not drive the rollout.
+        let planned_wait = if self.observed { self.min_ready } else { Some(Duration::ZERO) };
+        let Some(planned_wait) = planned_wait else { return false };
+        let Some(changed) = self.changed else { return false };
 
         let all_serve = pods.iter().all(|pod| pod.is_finished() || pod.is_in_service());
 
         // The controller updates its status a moment after a Pod has become ready.
         let ready_times = pods.iter().filter_map(|pod| since(pod.condition("Ready")?));
         let last_step = ready_times.fold(changed, OffsetDateTime::max);
-        all_serve && now - last_step >= wait + LONG_WAIT
+        all_serve && now - last_step >= planned_wait + LONG_WAIT
     }
 
     fn row(&self, name: &str, cause: Cause, state: RowState, reason: &str) -> InstanceStatus {
+        // The controller's rejection is the better cause, unless it is about an earlier spec.
         let cause = if self.observed { self.rejection.unwrap_or(cause) } else { cause };
         InstanceStatus {
             cause,
@@ -218,6 +222,7 @@ impl Workload {
         }
     }
 
+    /// Appends why the rollout is blocked or paused, if it is.
     fn explained(&self, reason: &str) -> String {
         self.blocked_by.as_ref().map_or_else(|| reason.to_owned(), |why| format!("{reason}; {why}"))
     }

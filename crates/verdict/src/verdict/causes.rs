@@ -1,6 +1,7 @@
 //! Decides which problems follow from another one (`docs/design/supervisors.md#one-cause`). No I/O.
 //!
 //! A failure spreads in one direction: from etcd to the API servers, and from there to their clients.
+//! A function that looks for a cause returns `None` if it finds none. The problem then stands for itself.
 
 use base_names::Component::{self, CertificateAuthority, Etcd, EtcdBackup, KubeApiserver};
 use base_wait::LONG_WAIT;
@@ -16,7 +17,7 @@ use crate::row::{ControlPlaneStatus, InstanceStatus};
 pub(super) const ROOT_CAUSES: [Reason; 3] =
     [Reason::ManagementNodeNotReady, Reason::EtcdDiskSlow, Reason::APIServerOverloaded];
 
-/// The checks that fail whenever the API does, with a remedy that would then mislead.
+/// The problems that appear whenever the API is down, and whose own remedy would then mislead.
 const NEED_THE_API: [Reason; 9] = [
     Reason::RequestsDenied,
     Reason::NodesUnreachable,
@@ -50,7 +51,7 @@ pub(super) struct Causes<'a> {
 impl<'a> Causes<'a> {
     pub(super) fn new(status: &'a ControlPlaneStatus, all: &'a [Located<'a>], now: OffsetDateTime) -> Self {
         let authority = of_authority(status, all);
-        let quorum = blocks_quorum(status, all);
+        let quorum = member_fault_blocking_quorum(status, all);
         let etcd = of_etcd(status, authority, quorum)
             .or_else(|| find_outage(all, Reason::EtcdUnavailable))
             .or_else(|| find_outage(all, Reason::EtcdRejectsWrites));
@@ -69,8 +70,8 @@ impl<'a> Causes<'a> {
     pub(super) fn of(&self, problem: &Problem, instance: Option<&'a InstanceStatus>) -> Option<&'a Problem> {
         match problem.reason {
             Reason::EtcdUnavailable if lacks_certificates(self.status) => self.authority.or(self.quorum),
-            Reason::EtcdUnavailable => of_quorum(self.status).or(self.quorum),
-            Reason::APIServerOverloaded => of_quorum(self.status),
+            Reason::EtcdUnavailable => etcd_node_or_disk(self.status).or(self.quorum),
+            Reason::APIServerOverloaded => etcd_node_or_disk(self.status),
             Reason::BackupFailing if instance?.signals.awaits_etcd => self.etcd,
             Reason::APIServerUnavailable => self.of_all(KubeApiserver),
             Reason::InstanceNotReady | Reason::RollingOut => self.of_unreadiness(problem, instance?),
@@ -90,7 +91,8 @@ impl<'a> Causes<'a> {
 
     /// Returns the cause of `problem`, which says that `instance` is not ready.
     fn of_unreadiness(&self, problem: &Problem, instance: &'a InstanceStatus) -> Option<&'a Problem> {
-        // What an instance itself reports with such a reason is about another Pod.
+        // The verdict creates the problem of an unready instance. If the instance itself has
+        // reported one with the same reason, that is about another Pod.
         if instance.ready || instance.problems.contains(problem) {
             return None;
         }
@@ -101,7 +103,7 @@ impl<'a> Causes<'a> {
             .or_else(|| self.stalled_rollout(instance))
     }
 
-    /// Returns a cause if every instance of the component has one.
+    /// Returns the first instance's cause, but only if every instance of the component has a cause.
     fn of_all(&self, component: Component) -> Option<&'a Problem> {
         let instances = self.status.of(component).filter(|it| !it.cause.is_rollout());
         let causes: Option<Vec<_>> = instances.map(|it| self.of_instance(it)).collect();
@@ -132,10 +134,10 @@ impl<'a> Causes<'a> {
         match instance.component {
             CertificateAuthority => None,
             Etcd => self.of_waiting_member(instance),
-            EtcdBackup if instance.signals.awaits_etcd => of_quorum(self.status).or(self.etcd),
+            EtcdBackup if instance.signals.awaits_etcd => etcd_node_or_disk(self.status).or(self.etcd),
             // During a restore, etcd can be waiting for the backup, so its outage does not explain
             // every wait.
-            EtcdBackup => of_quorum(self.status),
+            EtcdBackup => etcd_node_or_disk(self.status),
             KubeApiserver => self.etcd.or_else(|| root_cause(instance)).or_else(|| failing_storage(instance)),
             _ => self.api,
         }
@@ -146,9 +148,10 @@ impl<'a> Causes<'a> {
             return Some(cause);
         }
 
-        // A member that does not run may be asking for a recovery.
+        // Only a running member gets this cause. Any other may be asking for a recovery, and that
+        // request must stay visible.
         if member.is_in(State::Running)
-            && let Some(cause) = of_quorum(self.status)
+            && let Some(cause) = etcd_node_or_disk(self.status)
         {
             return Some(cause);
         }
@@ -177,7 +180,8 @@ impl<'a> Causes<'a> {
         self.etcd_stall
     }
 
-    /// Returns the failed node whose Pod this one replaces. An etcd Pod has no such successor.
+    /// Returns the problem of a failed node, if this unready Pod replaces a Pod on that node and is
+    /// either still starting or finds no other node. An etcd Pod is never replaced that way.
     fn of_replacement(&self, instance: &InstanceStatus) -> Option<&'a Problem> {
         if instance.ready || instance.component == Etcd {
             return None;
@@ -225,7 +229,7 @@ fn of_etcd<'a>(
     authority: Option<&'a Problem>,
     quorum: Option<&'a Problem>,
 ) -> Option<&'a Problem> {
-    if let Some(cause) = of_quorum(status) {
+    if let Some(cause) = etcd_node_or_disk(status) {
         // A disk can be slow for good, and explains nothing while the API is fast enough.
         let is_harmless = cause.reason == Reason::EtcdDiskSlow && is_api_fast(status);
         if !is_harmless {
@@ -241,17 +245,23 @@ fn is_api_fast(status: &ControlPlaneStatus) -> bool {
 }
 
 /// Returns the node or disk that holds up all of etcd. A minority of followers does not.
-fn of_quorum(status: &ControlPlaneStatus) -> Option<&Problem> {
+fn etcd_node_or_disk(status: &ControlPlaneStatus) -> Option<&Problem> {
     let affected: Vec<_> = status.of(Etcd).filter_map(root_cause).collect();
-    if affected.len() * 2 >= status.desired(Etcd) {
+    let lacks_healthy_majority = affected.len() * 2 >= status.desired(Etcd);
+    if lacks_healthy_majority {
         return affected.first().copied();
     }
+
+    // Every write goes through the leader, so its slow disk is enough.
     let leaders = status.of(Etcd).filter(|it| it.leader == Some(true));
     leaders.filter_map(root_cause).find(|it| it.reason == Reason::EtcdDiskSlow)
 }
 
 /// Returns the fault that a member reports about itself, if it explains why etcd has no quorum.
-fn blocks_quorum<'a>(status: &ControlPlaneStatus, all: &'a [Located<'a>]) -> Option<&'a Problem> {
+fn member_fault_blocking_quorum<'a>(
+    status: &ControlPlaneStatus,
+    all: &'a [Located<'a>],
+) -> Option<&'a Problem> {
     if status.ready(Etcd) > 0 {
         return None;
     }
@@ -276,8 +286,8 @@ fn lacks_certificates(status: &ControlPlaneStatus) -> bool {
     status.of(Etcd).next().is_some() && status.of(Etcd).all(|it| it.is_in(State::Bootstrapping))
 }
 
-/// Returns the problem with which a running service cannot get ready. Readiness of a supervisor
-/// depends on its child instead.
+/// Returns the problem that keeps the certificate authority or cluster-bootstrap from getting
+/// ready. The readiness of a supervisor depends on its child instead.
 fn keeps_service_unready(instance: &InstanceStatus) -> Option<&Problem> {
     let is_service = matches!(instance.component, CertificateAuthority | Component::ClusterBootstrap);
     if !is_service || !only_waits(instance) {
@@ -297,6 +307,8 @@ fn denial(instance: &InstanceStatus) -> Option<&Problem> {
     instance.problems.iter().find(|it| it.reason == Reason::RequestsDenied)
 }
 
+/// Returns the instance's problem among [`ROOT_CAUSES`]. Of several, it takes the lowest
+/// [`Reason`], because likely causes are ordered before their effects.
 fn root_cause(instance: &InstanceStatus) -> Option<&Problem> {
     instance.problems.iter().filter(|it| ROOT_CAUSES.contains(&it.reason)).min_by_key(|it| it.reason)
 }
@@ -309,6 +321,8 @@ fn failed_node(instance: &InstanceStatus) -> Option<&Problem> {
 /// a reason of its own.
 fn only_waits(instance: &InstanceStatus) -> bool {
     if instance.signals.crashed {
+        // A controller exits when it loses its leader Lease, which happens whenever the API is
+        // down.
         return instance.signals.lost_lease;
     }
     instance.cause == Cause::Waiting

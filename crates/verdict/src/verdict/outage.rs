@@ -46,9 +46,10 @@ impl Suspect<'_> {
 
 /// Returns the problem of a control plane in which no etcd member or no API server works.
 pub(super) fn find(status: &ControlPlaneStatus, problems: &[Located<'_>]) -> Option<Problem> {
-    // A member is ready only with a quorum. API servers stay ready for a while without one, or sleep.
+    // Check etcd first, because API servers can look fine without it: they stay ready for a while,
+    // or sleep. An etcd member is ready only with a quorum.
     if status.has(Etcd) && status.ready(Etcd) == 0 {
-        // The row of a member with an alarm is not ready, and has its own problem.
+        // A member with an alarm also counts as unready, but reports the outage itself.
         if status.of(Etcd).any(|member| member.signals.rejects_writes) {
             return None;
         }
@@ -77,8 +78,8 @@ pub(super) fn awaits_quorum(member: &InstanceStatus) -> bool {
         && (member.signals.awaits_etcd || (member.is_in(State::Starting) && !member.signals.crashed))
 }
 
-/// Builds the problem from that of the first instance at fault. Without one, the component is only
-/// starting.
+/// Builds the outage of `component`. It quotes the message and the remedy of the suspect with the
+/// lowest [`Rank`]. If no suspect has a fault, the component is only starting.
 fn describe(
     status: &ControlPlaneStatus,
     component: Component,
@@ -91,12 +92,7 @@ fn describe(
         return Problem::new(reason, message, status.installation.scale_up(component));
     }
 
-    let mut suspects = Vec::new();
-    for instance in status.of(component).filter(|it| !it.cause.is_rollout()) {
-        if let Some(problem) = main_problem(instance, problems) {
-            suspects.push(Suspect { instance, problem });
-        }
-    }
+    let mut suspects = find_suspects(status, component, problems);
     let is_failure = suspects.iter().any(|it| it.problem.effect.is_fault());
 
     // The members that only await the quorum are named only if there is no other suspect.
@@ -120,12 +116,12 @@ fn describe(
 
     let names: Vec<_> = suspects.iter().map(|it| it.instance.name.as_str()).collect();
     let Problem { message, remedy, .. } = first.problem;
-    let cause = match names.split_last() {
-        Some((last, others @ [_, ..])) if none_responds => {
+    let cause = match names.as_slice() {
+        [others @ .., last] if none_responds && !others.is_empty() => {
             format!("{} and {last} do not respond", others.join(", "))
         }
-        Some((_, [_, ..])) if is_failure => {
-            format!("{message} ({}; also not ready: {})", first.instance.name, names[1..].join(", "))
+        [_, others @ ..] if is_failure && !others.is_empty() => {
+            format!("{message} ({}; also not ready: {})", first.instance.name, others.join(", "))
         }
         _ => format!("{message} ({})", first.instance.name),
     };
@@ -135,13 +131,26 @@ fn describe(
         return outage;
     }
 
-    // The table does not repeat a problem that the outage quotes.
+    // `about` lists the instances whose problem the outage quotes, so that the table does not
+    // repeat it.
     let quoted = suspects.iter().filter(|it| it.problem == first.problem);
     outage.about(quoted.map(|it| it.instance.name.clone()).collect())
 }
 
+/// Returns the instances of `component` that have a problem.
+fn find_suspects<'a>(
+    status: &'a ControlPlaneStatus,
+    component: Component,
+    problems: &'a [Located<'_>],
+) -> Vec<Suspect<'a>> {
+    let instances = status.of(component).filter(|it| !it.cause.is_rollout());
+    instances
+        .filter_map(|instance| Some(Suspect { instance, problem: main_problem(instance, problems)? }))
+        .collect()
+}
+
 /// Returns the most severe of the instance's problems.
 fn main_problem<'a>(instance: &InstanceStatus, problems: &'a [Located<'_>]) -> Option<&'a Problem> {
-    let own = problems.iter().filter(|(_, of)| of.is_some_and(|it| std::ptr::eq(it, instance)));
+    let own = problems.iter().filter(|(_, owner)| owner.is_some_and(|it| std::ptr::eq(it, instance)));
     own.map(|(problem, _)| problem).min_by_key(|problem| Priority::of(problem))
 }

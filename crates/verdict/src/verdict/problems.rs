@@ -11,6 +11,8 @@ use crate::row::{ControlPlaneStatus, InstanceStatus, RowState};
 
 /// How long after a start a leader or an agent may be missing. A Lease expires after 15 s.
 const SETTLE_TIME: Duration = Duration::seconds(30);
+/// The number of the admin kubeconfig before any revocation.
+const FIRST_ADMIN_KUBECONFIG: u64 = 1;
 
 /// A problem, and its instance unless it concerns the whole control plane.
 pub(super) type Located<'a> = (Problem, Option<&'a InstanceStatus>);
@@ -45,7 +47,8 @@ pub(super) fn of_instance(
     problems
 }
 
-/// A step waits for an unready instance, which has its own limit and its own remedy.
+/// Returns whether `problem` reports a stalled step that only waits for another, unready instance.
+/// That instance gets its own problem, with its own time limit and remedy.
 fn is_stalled_by_another_instance(
     problem: &Problem,
     instance: &InstanceStatus,
@@ -61,7 +64,9 @@ fn is_stalled_by_another_instance(
     needed.any(|it| !it.ready && !it.cause.is_rollout() && it.name != instance.name)
 }
 
-/// A leader that cannot read its StatefulSet does not know whether a rollout waits for it.
+/// Raises a stall from a notice to a fault if the component has a rollout. An etcd leader that
+/// cannot read its StatefulSet reports only a notice, because it does not know whether a rollout
+/// waits for it.
 fn confirm_a_stalled_rollout(problem: &mut Problem, instance: &InstanceStatus, status: &ControlPlaneStatus) {
     let has_rollout = status.of(instance.component).any(|it| it.cause.is_rollout());
     if problem.reason == Reason::Stalled && problem.effect == Effect::Notice && has_rollout {
@@ -69,17 +74,19 @@ fn confirm_a_stalled_rollout(problem: &mut Problem, instance: &InstanceStatus, s
     }
 }
 
-/// After a rollback, the Pod with the rejected values is about to go, so its rejection fails no wait.
+/// Keeps the problem of a superseded Pod from failing `wait`. After a rollback, the Pod with the
+/// rejected values is about to be replaced.
 fn outlast_a_rollback(problem: &mut Problem, instance: &InstanceStatus) {
-    // etcd's leader judges the new template before it replaces a Pod, so its own Pod is always
-    // outdated.
+    // etcd's leader is the exception. It rejects the new template before it replaces any Pod, so
+    // its own Pod is superseded although the rejection is current.
     let drives_rollout = instance.component == Component::Etcd && instance.ready;
     if problem.on_wait == OnWait::Fail && instance.superseded && !drives_rollout {
         problem.on_wait = OnWait::Wait;
     }
 }
 
-/// One API server can lose its way to an external etcd while the others serve.
+/// Lowers an outage that an API server reports to `Degraded` while an API server works. One of them
+/// can lose its connection to an external etcd while the others serve.
 fn limit_outage_to_one_server(problem: &mut Problem, instance: &InstanceStatus, status: &ControlPlaneStatus) {
     let is_outage = problem.effect == Effect::Unavailable && instance.component == Component::KubeApiserver;
     if is_outage && has_working_api_server(status) {
@@ -87,6 +94,7 @@ fn limit_outage_to_one_server(problem: &mut Problem, instance: &InstanceStatus, 
     }
 }
 
+/// Turns cluster-bootstrap's failed connection into progress if the API has only just come back.
 /// cluster-bootstrap backs off while the API is down, so its last failure outlasts the outage.
 fn excuse_a_stale_connection(
     problem: &mut Problem,
@@ -106,7 +114,8 @@ fn excuse_a_stale_connection(
     }
 }
 
-/// A supervisor does not know which setting gives it more memory.
+/// Replaces the remedy of a memory problem with one that names the setting to raise. The supervisor
+/// does not know that setting, because it depends on the installation.
 fn name_the_memory_value(
     problem: &mut Problem,
     instance: &InstanceStatus,
@@ -151,7 +160,7 @@ fn unreadiness(
 
     let mut remedy = remedy_for_unreadiness(instance, problems, status);
 
-    // This command would interrupt an API that works.
+    // `free_quota` suggests restarting all Pods, which would interrupt an API that works.
     if may_exceed_quota(instance) && status.ready(Component::KubeApiserver) == 0 {
         remedy.extend(status.installation.free_quota());
     }
@@ -193,8 +202,8 @@ fn may_reject_its_arguments(instance: &InstanceStatus) -> bool {
         return signals.crashed && signals.has_extra_arguments && !signals.lost_lease;
     }
 
-    // Such crashes end the supervisor within seconds, and then nothing reports whether it has
-    // arguments.
+    // The supervisor does not respond, so it is unknown whether there are extra arguments. Crashes
+    // on an argument end the supervisor within seconds, so its restarts are the only sign.
     instance.supervisor_restarts > 0
 }
 
@@ -214,6 +223,8 @@ fn has_working_api_server(status: &ControlPlaneStatus) -> bool {
     status.of(Component::KubeApiserver).any(|it| it.responds() && !it.problems.iter().any(blames_etcd))
 }
 
+/// Returns a problem while a ready instance has yet to report its keys, or the current admin
+/// kubeconfig. `wait` must not return before a revocation has reached these components.
 fn unconfirmed_keys(instance: &InstanceStatus, status: &ControlPlaneStatus) -> Option<Problem> {
     let wanted = status.admin_number();
     match (instance.component, instance.admin_number()) {
@@ -221,7 +232,9 @@ fn unconfirmed_keys(instance: &InstanceStatus, status: &ControlPlaneStatus) -> O
         (Component::CertificateAuthority, None) => {
             Some(Problem::new(Reason::RollingOut, "it has not reported its keys yet", ""))
         }
-        (Component::ClusterBootstrap | Component::EtcdBackup, applied) if applied.unwrap_or(1) < wanted => {
+        (Component::ClusterBootstrap | Component::EtcdBackup, applied)
+            if applied.unwrap_or(FIRST_ADMIN_KUBECONFIG) < wanted =>
+        {
             let message = format!("it does not have admin kubeconfig number {wanted} yet");
             Some(Problem::new(Reason::RevocationPending, message, ""))
         }
@@ -257,6 +270,7 @@ pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime)
     problems
 }
 
+/// Returns a problem until the leader reports the desired number of members, all of them voters.
 fn etcd_members(status: &ControlPlaneStatus) -> Option<Problem> {
     // With an external etcd, the size is 0.
     let size = status.desired(Component::Etcd);
@@ -271,12 +285,13 @@ fn etcd_members(status: &ControlPlaneStatus) -> Option<Problem> {
     Some(Problem::new(Reason::EtcdMembersChanging, message, ""))
 }
 
+/// Returns a problem if a controller that should have a leader has none.
 fn no_leader(status: &ControlPlaneStatus, component: Component, now: OffsetDateTime) -> Option<Problem> {
     let is_required = matches!(component, Component::KubeControllerManager | Component::KubeScheduler);
     if is_required && status.has(component) && status.desired(component) == 0 {
         let message = format!("{component} has no replicas");
         let problem = Problem::new(Reason::NoLeader, message, status.installation.scale_up(component));
-        // The operator has asked for this, as in a clone.
+        // The operator has chosen zero replicas, for example in a clone, so `wait` does not wait.
         return Some(Problem { on_wait: OnWait::Report, ..problem });
     }
 
@@ -291,7 +306,7 @@ fn no_leader(status: &ControlPlaneStatus, component: Component, now: OffsetDateT
         return None;
     }
 
-    // That problem has the cause.
+    // Denied requests explain the missing leader, and are already reported.
     if status.of(component).flat_map(|it| &it.problems).any(|it| it.reason == Reason::RequestsDenied) {
         return None;
     }
@@ -303,6 +318,7 @@ fn no_leader(status: &ControlPlaneStatus, component: Component, now: OffsetDateT
     Some(Problem::no_leader(component))
 }
 
+/// Returns a problem if no konnectivity agent is connected. Its reason depends on the nodes.
 fn konnectivity(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Problem> {
     const MESSAGE: &str = "no agent is connected, so logs, exec, webhooks and aggregated APIs fail";
     if status.agents() != Some(0) || status.is_asleep() {
@@ -318,6 +334,7 @@ fn konnectivity(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Prob
         return Some(Problem::new(Reason::NodesJoining, MESSAGE, ""));
     }
 
+    // Agents can connect only from a ready node, and need a moment after a server has started.
     let has_settled_server = status.of(Component::Konnectivity).any(|it| it.ready && has_settled(it, now));
     if nodes.ready == 0 || !has_settled_server {
         return None;

@@ -35,29 +35,26 @@ pub(super) fn is_expected(
 
     // An old or starting Pod gets more time while all desired replicas serve.
     let is_surplus = status.ready(instance.component) >= status.desired(instance.component);
+    // `LONG_WAIT` is the patience for the steps of a start or a restart.
     let is_old_or_starting = instance.superseded || patience == Some(LONG_WAIT);
     is_surplus && is_old_or_starting && is_within(ROLLOUT_PATIENCE)
 }
 
 /// Returns how long the instance's current step may take, or `None` if it is not a normal step.
 fn patience(instance: &InstanceStatus, installation: &Installation) -> Option<Duration> {
-    // A new supervisor does not know that its container has crashed. `pilothouse up` also restarts
-    // supervisors for a restore, and shows a crash during its backoff.
-    let follows_crash = matches!(installation, Installation::Release { .. })
-        && instance.supervisor_restarts > 0
-        && instance.restarts == 0
-        && !instance.signals.restart_pending;
-
+    // The first arm that matches decides.
     match (instance.cause, &instance.state) {
         _ if instance.signals.crashed => None,
         _ if instance.signals.defragmenting => Some(ROLLOUT_PATIENCE),
         (_, RowState::Reported(State::Draining)) => Some(ROLLOUT_PATIENCE),
         (_, RowState::Reported(State::Restarting)) => Some(LONG_WAIT),
         (_, RowState::Reported(State::Stopped)) => Some(SHORT_PATIENCE),
-        _ if follows_crash || instance.signals.unready_since.is_some() => None,
+        _ if follows_container_crash(instance, installation) => None,
+        // The instance was ready before, so it is not starting.
+        _ if instance.signals.unready_since.is_some() => None,
         (Cause::Missing | Cause::NoVolume, _)
         | (Cause::Waiting, RowState::Unresponsive | RowState::Reported(State::Running)) => {
-            // Without a start, the step could never take too long.
+            // Without a start time, the patience would never run out, so there is none.
             instance.since.is_some().then_some(SHORT_PATIENCE)
         }
         (Cause::Preparing | Cause::Waiting, _) => Some(LONG_WAIT),
@@ -65,4 +62,17 @@ fn patience(instance: &InstanceStatus, installation: &Installation) -> Option<Du
         (Cause::Pulling, _) => Some(ROLLOUT_PATIENCE),
         _ => None,
     }
+}
+
+/// Returns whether the instance is in its first start after its container has crashed. The new
+/// supervisor does not know of that crash, so only the container's restart count shows it.
+fn follows_container_crash(instance: &InstanceStatus, installation: &Installation) -> bool {
+    // On one machine, the count proves nothing, because `pilothouse up` also restarts supervisors for a
+    // restore. It shows a crash itself, during its backoff.
+    if !matches!(installation, Installation::Release { .. }) {
+        return false;
+    }
+
+    let is_first_child = instance.restarts == 0 && !instance.signals.restart_pending;
+    instance.supervisor_restarts > 0 && is_first_child
 }

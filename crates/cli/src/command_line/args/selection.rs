@@ -30,20 +30,20 @@ impl Selection {
     pub(crate) fn paths(&self) -> Result<StatePaths> {
         require_linux("a control plane on this machine", "for a Helm release, use a command with --release")?;
 
-        // If the variable is set, a command without `--name` could select another control plane.
+        // Suggested commands omit the default name, unless `PILOTHOUSE_NAME` could override it.
         let is_implied = self.name.as_str() == DEFAULT_NAME && std::env::var_os(NAME_VARIABLE).is_none();
-        let name = if is_implied { String::new() } else { format!(" --name {}", self.name) };
+        let name_flag = if is_implied { String::new() } else { format!(" --name {}", self.name) };
 
         if let Some(directory) = &self.state_dir {
             let absolute = std::path::absolute(directory)
                 .with_context(|| format!("--state-dir {}: invalid path", directory.display()))?;
-            let flags = format!("{name} --state-dir {}", shell_quote(&absolute));
+            let flags = format!("{name_flag} --state-dir {}", shell_quote(&absolute));
             return Ok(StatePaths::new(absolute).with_flags(flags));
         }
 
         let root =
             crate::local::state_root().context("neither XDG_STATE_HOME nor HOME is set; use --state-dir")?;
-        Ok(StatePaths::new(root.join(self.name.as_str())).with_flags(name))
+        Ok(StatePaths::new(root.join(self.name.as_str())).with_flags(name_flag))
     }
 }
 
@@ -65,11 +65,13 @@ pub(crate) struct Management {
 }
 
 impl Management {
+    /// Returns the access to the management cluster. `()` stands for no particular release.
     pub(crate) fn access(self) -> Access<()> {
         let Self { namespace, kubeconfig, context, request_timeout: timeout } = self;
         Access { namespace, release: (), kubeconfig, context, timeout }
     }
 
+    /// Returns whether no flag selects a management cluster or a namespace.
     pub(crate) fn is_default(&self) -> bool {
         self.namespace.is_none() && self.kubeconfig.is_none() && self.context.is_none()
     }
@@ -92,6 +94,7 @@ pub(crate) struct HostedArguments {
 }
 
 impl HostedArguments {
+    /// Returns `None` without `--release`.
     pub(crate) fn access(self) -> Option<Access> {
         Some(self.management.access().with_release(self.release?))
     }
@@ -146,12 +149,13 @@ impl DownloadArguments {
     }
 }
 
-/// Fails on other systems. `feature` runs or downloads Linux binaries.
+/// Fails unless this system is Linux. The error names the `feature` that needs Linux binaries.
 pub(super) fn require_linux(feature: &str, advice: &str) -> Result<()> {
     anyhow::ensure!(cfg!(target_os = "linux"), "{feature} needs Linux; {advice}");
     Ok(())
 }
 
+/// Returns the directory of the running `pilothouse` binary, if it can be determined.
 pub(super) fn own_directory() -> Option<PathBuf> {
     Some(std::env::current_exe().ok()?.parent()?.to_owned())
 }

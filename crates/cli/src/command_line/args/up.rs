@@ -86,7 +86,7 @@ impl UpArguments {
     }
 
     /// Returns the given values, with the shortcuts applied. The background process of `--detach`
-    /// gets them in a file instead.
+    /// instead reads them from the file that its parent has written, and removes that file.
     fn document(&self) -> Result<Document> {
         if let Some(file) = &self.background {
             let text = base_fs::read_private(file, MAX_VALUES_SIZE)?;

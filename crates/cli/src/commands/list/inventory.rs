@@ -24,6 +24,7 @@ pub(super) struct ReleaseId {
 }
 
 impl ReleaseId {
+    /// Returns the release that an object belongs to, or `None` if it has no instance label.
     fn of(object: &ObjectMeta) -> Option<Self> {
         let name = object.labels.as_ref()?.get(labels::INSTANCE)?;
         Some(Self { namespace: object.namespace.clone()?, name: name.clone() })
@@ -111,15 +112,18 @@ impl<'a> Inventory<'a> {
         Ok(kept)
     }
 
-    /// Returns `None` if the label of the release is not a valid name.
+    /// Returns a client for the status of `release`, or `None` if its label is not a valid name.
     pub(super) fn control_plane(&self, release: &ReleaseId) -> Option<HostedControlPlane> {
         let access = self.access.clone().with_release(release.name.parse().ok()?);
         let connection = Connection { namespace: release.namespace.clone(), ..self.connection.clone() };
         Some(HostedControlPlane::with_connection(access, connection))
     }
 
-    /// Returns whether it is certain that nothing uses the state of `release`. The supervisors of a
-    /// custom chart write the same records, but its workloads lack the label of our chart.
+    /// Returns whether it is certain that no workload uses the state of `release`.
+    ///
+    /// [`Self::installed`] misses a release of a custom chart: its supervisors write the same
+    /// records, but its workloads lack the label of our chart. This check therefore selects by
+    /// component.
     async fn has_no_component(&self, release: &ReleaseId) -> Result<bool> {
         let selector = labels::selector(&ReleaseObjects::of(&release.name), &Component::ALL);
         let namespace = Some(release.namespace.as_str());
@@ -130,11 +134,13 @@ impl<'a> Inventory<'a> {
         )?;
 
         let (Some(pods), Some(stateful_sets), Some(deployments)) = (pods, stateful_sets, deployments) else {
+            // One of the lists is forbidden, so a workload might exist.
             return Ok(false);
         };
         Ok(!pods.iter().chain(&stateful_sets).chain(&deployments).any(remains))
     }
 
+    /// Lists the objects that have the label of our chart. Returns `None` if that is forbidden.
     async fn objects_of_the_chart<K>(&self) -> Result<Option<Vec<ObjectMeta>>>
     where
         K: Clone + Debug + DeserializeOwned + Resource<Scope = NamespaceResourceScope, DynamicType = ()>,

@@ -8,7 +8,7 @@ use supervisor_flags::EncryptionKey;
 
 use crate::stored_object::Keyring;
 
-/// The findings so far. `Display` prints them, without any value.
+/// The findings so far. `Display` prints the counts, and never the content of an object.
 #[derive(Default)]
 pub(super) struct Content {
     keys: Keyring,
@@ -21,8 +21,11 @@ pub(super) struct Content {
 #[derive(Default, PartialEq)]
 struct Counts {
     decrypted: u64,
+    /// Objects that no key decrypts, and Secrets in an unknown format.
     failed: u64,
+    /// Secrets that are not encrypted.
     plain: u64,
+    /// Objects that only the KMS plugin can decrypt. The drill cannot check them.
     kms: u64,
 }
 
@@ -31,7 +34,7 @@ impl Content {
         Self { keys: Keyring::new(keys), inventory: Inventory::new(key_space), ..Self::default() }
     }
 
-    /// Records one etcd key.
+    /// Records one etcd key. It is counted only if it is a Kubernetes object.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
         let Some(resource) = self.inventory.add(key, value) else { return };
         let counts = if resource == SECRETS { &mut self.secrets } else { &mut self.others };

@@ -72,6 +72,14 @@ pub(crate) struct KubeconfigSource {
     pub(crate) context: Option<String>,
 }
 
+/// The settings from which a [`Connection`] is built.
+struct SelectedContext {
+    configuration: Config,
+    /// The `proxy-url` of the context's cluster.
+    proxy: Option<String>,
+    source: KubeconfigSource,
+}
+
 impl KubeconfigSource {
     const MAX_BYTES: u64 = 64 * 1024;
 
@@ -80,6 +88,8 @@ impl KubeconfigSource {
         [kubeconfig, "management".as_ref()].join(OsStr::new(".")).into()
     }
 
+    /// Reads the source that `pilothouse env` has stored for `kubeconfig`. Returns `None` if there
+    /// is no such file, or if it is damaged or not private.
     fn stored_for(kubeconfig: &OsStr) -> Option<Self> {
         // In a shared directory, another user could add the file and name a credential plugin.
         base_fs::ensure_private(std::path::Path::new(kubeconfig).parent()?).ok()?;
@@ -87,6 +97,8 @@ impl KubeconfigSource {
         serde_json::from_slice(&text).ok()
     }
 
+    /// Returns the source for a list of paths in the format of `KUBECONFIG`, with its current
+    /// context.
     fn of_files(list: &OsStr) -> Self {
         let paths = std::env::split_paths(list).filter_map(|path| std::path::absolute(path).ok());
         Self {
@@ -147,12 +159,15 @@ impl<R> Access<R> {
     /// Reads the kubeconfig and runs its credential plugin, if any. Without a kubeconfig, uses the Pod's
     /// `ServiceAccount`. Sends no request.
     pub(crate) async fn connect(&self) -> Result<Connection> {
-        let (mut configuration, proxy, source) = match self.read_kubeconfig().await {
-            Err(missing) if self.may_use_service_account(&missing) => {
-                (Config::incluster().map_err(|_not_in_a_pod| missing)?, None, KubeconfigSource::default())
-            }
+        let selected = match self.read_kubeconfig().await {
+            Err(missing) if self.may_use_service_account(&missing) => SelectedContext {
+                configuration: Config::incluster().map_err(|_not_in_a_pod| missing)?,
+                proxy: None,
+                source: KubeconfigSource::default(),
+            },
             read => read?,
         };
+        let SelectedContext { mut configuration, proxy, source } = selected;
 
         configuration.connect_timeout = Some(self.timeout);
         // A followed log can be silent for any time.
@@ -169,21 +184,24 @@ impl<R> Access<R> {
         let variable = |name: &str| std::env::var(name).ok();
         let client = match proxy.or_else(|| proxy::from_environment(&configuration.cluster_url, variable)) {
             Some(proxy) => proxied_client(&configuration, &proxy)?,
-            // A user timeout would end an upload to a Pod that is slow to read.
+            // No `TCP_USER_TIMEOUT` is set, because it would end an upload to a Pod that is slow to
+            // read.
             None => client_with_keepalive(&configuration, None),
         };
         let client = client.map_err(|error| self.unusable(describe(&error)))?;
         Ok(Connection { client, server: server.trim_end_matches('/').to_owned(), namespace, source })
     }
 
-    /// The Pod's `ServiceAccount` replaces only a missing kubeconfig that no flag has asked for.
+    /// Returns whether the Pod's `ServiceAccount` may be used after `error`. It replaces only a
+    /// missing kubeconfig that no flag has asked for.
     fn may_use_service_account(&self, error: &anyhow::Error) -> bool {
         let is_missing = matches!(error.downcast_ref(), Some(HostedError::NoKubeconfig { .. }));
         is_missing && self.kubeconfig.is_none() && self.context.is_none()
     }
 
-    /// Returns the selected context's configuration, its `proxy-url` and its source.
-    async fn read_kubeconfig(&self) -> Result<(Config, Option<String>, KubeconfigSource)> {
+    /// Reads the kubeconfig, and selects the context: the flag, then the stored one, then the
+    /// current one.
+    async fn read_kubeconfig(&self) -> Result<SelectedContext> {
         let KubeconfigSource { files, context: stored_context } = self.source();
         let read = match &self.kubeconfig {
             Some(path) => Kubeconfig::read_from(path),
@@ -203,7 +221,8 @@ impl<R> Access<R> {
         let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
         let configuration = Config::from_custom_kubeconfig(kubeconfig, &options).await;
         let configuration = configuration.map_err(|error| self.unusable(error.to_string()))?;
-        Ok((configuration, proxy, KubeconfigSource { files, context: options.context }))
+        let source = KubeconfigSource { files, context: options.context };
+        Ok(SelectedContext { configuration, proxy, source })
     }
 
     /// Returns the `proxy-url` of the selected cluster.
@@ -227,7 +246,8 @@ impl<R> Access<R> {
     }
 }
 
-/// Builds a client that sends all requests through `proxy`, including exec and port forwarding.
+/// Builds a client that sends all requests through the proxy at `url`, including exec and port
+/// forwarding. The outer error is an invalid proxy URL. The inner error is an unusable kubeconfig.
 fn proxied_client(configuration: &Config, url: &str) -> Result<kube::Result<Client>> {
     // The message omits the URL, because it may contain a password.
     let invalid =
@@ -235,7 +255,7 @@ fn proxied_client(configuration: &Config, url: &str) -> Result<kube::Result<Clie
     let parsed = Matcher::builder().all(url).build().intercept(&configuration.cluster_url);
     let proxy = parsed.context(invalid)?;
 
-    // TCP keepalive would only reach the proxy.
+    // This connector sends no TCP keepalives, because they would only reach the proxy.
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
 
@@ -266,10 +286,11 @@ fn proxied_client(configuration: &Config, url: &str) -> Result<kube::Result<Clie
 
 /// Merges a list of kubeconfigs and skips missing files, like kubectl. kube would reject the list.
 fn read_listed(list: &OsStr) -> Result<Kubeconfig, KubeconfigError> {
+    // A file whose existence is unknown stays in the list, so that reading it reports the error.
     let mut existing =
         std::env::split_paths(list).filter(|path| path.try_exists().unwrap_or(true)).peekable();
     if existing.peek().is_none() {
-        // This names the first missing file.
+        // No file exists. Reading the first one fails with an error that names it.
         return Kubeconfig::read_from(std::env::split_paths(list).next().unwrap_or_default());
     }
     existing.try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?))

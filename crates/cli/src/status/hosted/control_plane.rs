@@ -54,6 +54,7 @@ impl HostedControlPlane {
             return Ok(pods);
         }
 
+        // The Deployments only refine the error, so a failure to list them is ignored.
         let deployments = Box::pin(self.list::<Deployment>("deployments")).await.unwrap_or_default();
         let workloads = Observation { deployments, ..Observation::default() };
         if workloads.is_paused() {
@@ -86,7 +87,8 @@ impl HostedControlPlane {
             self.list::<Deployment>("deployments"),
             self.list::<StatefulSet>("statefulsets")
         );
-        // The Pods are listed last. Ready Pods from before a rollout would hide that it has begun.
+        // The Pods are listed after the workloads. Otherwise, ready Pods from before a rollout
+        // could hide that it has begun.
         let pods = self.list::<Pod>("pods").await?;
         let (deployments, stateful_sets) = workloads?;
         let answers = self.answers(&pods).await?;
@@ -115,7 +117,8 @@ impl HostedControlPlane {
         self.check(response, "get", "configmaps", action)
     }
 
-    /// Kubernetes gives no guarantee for Events, so the status does without them after a failure.
+    /// Lists the namespace's eviction Events. Returns `None` after a failure, which is no error,
+    /// because Kubernetes gives no guarantee for Events anyway.
     async fn evictions(&self) -> Option<Vec<Event>> {
         let selection = ListParams::default().fields("involvedObject.kind=Pod,reason=Evicted");
         let response = timeout(self.access.timeout, self.objects::<Event>().list(&selection)).await;
@@ -123,6 +126,8 @@ impl HostedControlPlane {
         Some(events.items)
     }
 
+    /// Requests `/statusz` from all Pods concurrently, and returns the results by Pod name. Fails
+    /// only if the user may not forward ports.
     async fn answers(&self, pods: &[Pod]) -> Result<BTreeMap<String, Answer>, HostedError> {
         let mut requests = JoinSet::new();
         for pod in pods {
@@ -141,8 +146,8 @@ impl HostedControlPlane {
             let Ok((name, answer)) = answered else { continue };
             let answer = match answer {
                 Ok(document) => Ok(Box::new(document)),
-                // kube uses GET. Since 1.35, the API server also requires `create`, as for SPDY's
-                // POST.
+                // kube forwards ports with a GET request, which needs `get`. Since Kubernetes 1.35,
+                // the API server also requires `create`.
                 Err(FetchError::Forbidden) => {
                     return Err(self.forbidden("get and create", "pods/portforward"));
                 }
@@ -172,13 +177,14 @@ impl HostedControlPlane {
         Api::namespaced(self.connection.client.clone(), &self.connection.namespace)
     }
 
-    /// Explains an empty result: either the namespace or the release does not exist.
+    /// Explains an empty result: either the namespace or the release does not exist. `Ok` holds
+    /// that explanation, and `Err` a request that failed on the way.
     async fn not_found(&self) -> Result<anyhow::Error> {
         let Connection { namespace, server, .. } = &self.connection;
 
         let namespaces = Api::<Namespace>::all(self.connection.client.clone());
         let found = timeout(self.access.timeout, namespaces.get_opt(namespace)).await;
-        // A user who may not read namespaces can still have named an existing one.
+        // Only a definite "not found" counts. The user may lack the permission to read namespaces.
         if matches!(found, Ok(Ok(None))) {
             return Ok(anyhow!(
                 "there is no namespace {namespace} at {server}; check --namespace and --context"

@@ -33,7 +33,9 @@ pub(super) fn from_environment(server: &Uri, variable: impl Fn(&str) -> Option<S
 /// Returns whether an entry of `NO_PROXY` matches. An invalid entry matches nothing.
 fn exempts(entry: &str, host: &str, port: u16) -> bool {
     let authority = entry.parse::<Authority>().ok();
-    let pattern = match authority.as_ref().and_then(|it| Some((it.host(), it.port_u16()?))) {
+    let host_and_port = authority.as_ref().and_then(|it| Some((it.host(), it.port_u16()?)));
+    // An entry with a port matches only that port.
+    let pattern = match host_and_port {
         Some((_, other)) if other != port => return false,
         Some((pattern, _)) => pattern.trim_matches(['[', ']']),
         None => entry,
@@ -46,6 +48,8 @@ fn exempts(entry: &str, host: &str, port: u16) -> bool {
             pattern.parse() == Ok(address) || pattern.parse().is_ok_and(|it: IpNet| it.contains(&address))
         }
         (_, Err(_)) => {
+            // `example.com` matches itself and its subdomains. With `.` or `*.`, only subdomains
+            // match.
             let domain = pattern.strip_prefix("*.").or(pattern.strip_prefix('.')).unwrap_or(pattern);
             host == pattern || host.ends_with(&format!(".{domain}"))
         }

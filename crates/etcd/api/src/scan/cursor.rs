@@ -8,8 +8,8 @@
 
 /// A range of up to this many pages is not divided, because a division costs a few more requests.
 const MAX_PAGES_PER_RANGE: u64 = 16;
-/// The longest prefix in bytes. A request has the longest key and its prefix, and etcd allows 512 KiB more
-/// than `--max-request-bytes`.
+/// The longest prefix in bytes. A request holds both a key and a prefix. The key alone can be as large
+/// as `--max-request-bytes`, and etcd accepts only 512 KiB more.
 const MAX_PREFIX_LENGTH: usize = 64 * 1024;
 /// The end of a range that etcd does not limit.
 const NO_END: [u8; 1] = [0];
@@ -51,8 +51,8 @@ impl Cursor {
         if self.is_before_end(&after_prefix) { after_prefix } else { self.end.clone() }
     }
 
-    /// Takes the response to the next request: its keys, whether the requested range has more, and how many
-    /// it has in all.
+    /// Moves past a response with `keys`. `has_more` says whether the requested range has further keys,
+    /// and `count` is the number of all keys in that range.
     pub(super) fn advance(&mut self, keys: &[&[u8]], has_more: bool, count: u64) {
         if !has_more || keys.is_empty() {
             self.finish_request();
@@ -61,6 +61,7 @@ impl Cursor {
 
         let first = keys[0];
         let last = keys[keys.len() - 1];
+        // A key followed by a zero byte is the next possible key.
         self.move_to([last, &[0][..]].concat());
         if count > MAX_PAGES_PER_RANGE * keys.len() as u64 {
             // A longer prefix would have fewer keys than a page.
@@ -68,12 +69,14 @@ impl Cursor {
         }
     }
 
+    /// Continues at `key`, unless the scan is already past it.
     pub(super) fn skip_to(&mut self, key: Vec<u8>) {
         if key > self.position {
             self.move_to(key);
         }
     }
 
+    /// Moves past a requested range that has no more keys.
     fn finish_request(&mut self) {
         let end = self.request_end();
         if end == self.end {
@@ -97,7 +100,7 @@ impl Cursor {
         }
     }
 
-    /// Forgets the prefixes that `key` does not have.
+    /// Sets the position to `key`, and forgets the prefixes that it does not have.
     fn move_to(&mut self, key: Vec<u8>) {
         let shared = common_length(&self.position, &key);
         self.prefixes.retain(|length| *length <= shared);

@@ -22,13 +22,15 @@ impl SnapshotHash {
     pub fn update(&mut self, chunk: &[u8]) {
         self.size += chunk.len() as u64;
 
-        // `body` is empty unless `end` has the size of a hash, which pushes all of the old tail out.
+        // The last `HASH_SIZE` bytes so far become the new tail. All bytes before them are hashed in
+        // order: first those that leave the old tail, then `body`. If `body` is not empty, `end` fills
+        // the new tail, so no old byte stays behind.
         let (body, end) = chunk.split_at(chunk.len().saturating_sub(HASH_SIZE));
         self.tail.extend_from_slice(end);
-        let content = self.tail.len().saturating_sub(HASH_SIZE);
-        self.hash.update(&self.tail[..content]);
+        let released = self.tail.len().saturating_sub(HASH_SIZE);
+        self.hash.update(&self.tail[..released]);
         self.hash.update(body);
-        self.tail.drain(..content);
+        self.tail.drain(..released);
     }
 
     /// Returns the size and the hash in hexadecimal, or `None` if the hash is wrong.

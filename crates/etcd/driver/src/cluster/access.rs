@@ -13,17 +13,26 @@ const REVOKED_AFTER: Duration = Duration::from_secs(10);
 /// A longer gap ends a series of denials. It allows for one poll, its timeout and one missed poll.
 const MAX_GAP: Duration = Duration::from_secs(6);
 
-/// The first and last time of the current series of denials.
+/// Denials without a success or a long gap between them.
+#[derive(Debug, Clone, Copy)]
+struct Series {
+    first: Instant,
+    last: Instant,
+}
+
+/// The current series of denials, if there is one.
 #[derive(Debug, Default)]
-pub(super) struct AccessDenials(Cell<Option<(Instant, Instant)>>);
+pub(super) struct AccessDenials(Cell<Option<Series>>);
 
 impl AccessDenials {
     /// Records a denial. Returns whether the permissions now count as revoked.
     pub(super) fn record(&self) -> bool {
         let now = Instant::now();
-        let series = self.0.get().filter(|(_, last)| now - *last <= MAX_GAP);
-        let first = series.map_or(now, |(first, _)| first);
-        self.0.set(Some((first, now)));
+        let first = match self.0.get() {
+            Some(series) if now - series.last <= MAX_GAP => series.first,
+            _ => now,
+        };
+        self.0.set(Some(Series { first, last: now }));
         now - first >= REVOKED_AFTER
     }
 

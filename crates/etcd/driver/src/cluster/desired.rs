@@ -141,12 +141,14 @@ fn surplus_ordinals(ordinals: &Range<u32>) -> Range<u32> {
     ordinals.end..ordinals.start.saturating_add(LARGEST_SET)
 }
 
+/// The ordinal in a Pod name of the form `<set>-<ordinal>`. Spellings such as `01` do not count.
 fn ordinal_of(set: &str, pod: &str) -> Option<u32> {
     let ordinal = pod.strip_prefix(set)?.strip_prefix('-')?;
     ordinal.parse().ok().filter(|number: &u32| number.to_string() == ordinal)
 }
 
-/// A member that was added but never started has only a peer URL and no name.
+/// The ordinal in the name of `listed`, or else in the host of a peer URL. A member that was added
+/// but never started has no name.
 fn ordinal_of_listed(set: &str, listed: &ListedMember) -> Option<u32> {
     let of_url = |url: &String| ordinal_of(set, url.strip_prefix("https://")?.split(['.', ':']).next()?);
     ordinal_of(set, &listed.name).or_else(|| listed.peer_urls.iter().find_map(of_url))
@@ -167,12 +169,13 @@ fn scale(set: Option<&StatefulSet>) -> Scale {
         return Scale::Nothing("it is being deleted");
     }
 
-    let number = |number: Option<i32>, otherwise| {
-        number.map_or(otherwise, |number| u32::try_from(number).unwrap_or_default())
-    };
+    // Missing fields get the defaults of Kubernetes, which also rejects negative values.
     let spec = set.spec.as_ref();
-    let first = number(spec.and_then(|spec| spec.ordinals.as_ref()?.start), 0);
-    match number(spec.and_then(|spec| spec.replicas), 1) {
+    let start = spec.and_then(|spec| spec.ordinals.as_ref()?.start).unwrap_or(0);
+    let replicas = spec.and_then(|spec| spec.replicas).unwrap_or(1);
+
+    let first = u32::try_from(start).unwrap_or(0);
+    match u32::try_from(replicas).unwrap_or(0) {
         0 => Scale::Nothing("it has 0 replicas"),
         size => Scale::Pods(first..first.saturating_add(size)),
     }
@@ -198,6 +201,7 @@ pub(crate) struct DesiredMembers {
     known: RefCell<Arc<[KnownMember]>>,
     /// Members that are no longer desired but whose Pods still exist.
     surplus: RefCell<Vec<KnownMember>>,
+    /// Whether any read of the StatefulSet has succeeded.
     ever_read: Cell<bool>,
     /// When the last read was attempted.
     last_attempt: Cell<Option<Instant>>,
@@ -224,6 +228,7 @@ impl DesiredMembers {
                         "correct peers.etcd.statefulSet or instance.name",
                     ));
                 }
+                // No member is known until the StatefulSet has been read.
                 (set.pod(instance.to_owned()), Vec::new())
             }
         };
@@ -289,8 +294,10 @@ impl DesiredMembers {
     pub(crate) async fn find_surplus(&self) -> Result<(), ManagementError> {
         let Some(set) = self.set() else { return Ok(()) };
         let ordinals: Vec<u32> = self.known().iter().filter_map(|known| set.ordinal(&known.name)).collect();
-        let Some((first, last)) = ordinals.iter().min().zip(ordinals.iter().max()) else { return Ok(()) };
-        let mut members = set.pods(surplus_ordinals(&(*first..last.saturating_add(1))));
+        let Some(first) = ordinals.iter().min() else { return Ok(()) };
+        let last = ordinals.iter().max().unwrap_or(first);
+        let desired_ordinals = *first..last.saturating_add(1);
+        let mut members = set.pods(surplus_ordinals(&desired_ordinals));
 
         let existing = match set.read_pods(&members).await {
             Ok(existing) => existing,
@@ -358,7 +365,8 @@ impl DesiredMembers {
         self.last_attempt.set(Some(Instant::now()));
         let api = set.api.clone();
         let name = set.name.clone();
-        // The request outlives the timeout, so that the circuit breaker can tell slow from down.
+        // As a task, the request continues after the timeout. Only its result tells the circuit breaker
+        // of `ManagementApi` whether the API is slow or down.
         let request = tokio::spawn(async move { find::<StatefulSet>(&api, &name).await });
 
         match tokio::time::timeout(timeout, request).await.ok().and_then(Result::ok) {
@@ -382,6 +390,7 @@ impl DesiredMembers {
         Lookup::Unknown(error.summary())
     }
 
+    /// Records a successful read. Without any desired Pods, the previous list stays in place.
     fn apply(&self, set: &StatefulSetMembers, scale: Scale) -> Lookup {
         self.ever_read.set(true);
         match scale {

@@ -36,13 +36,13 @@ pub(crate) fn maintain(path: PathBuf, domain: &str) {
 /// Replaces the supervisor's lines with the hints for the names that end in `suffix`.
 #[expect(
     clippy::disallowed_methods,
-    reason = "a mounted file cannot be renamed; a reader of a part uses DNS"
+    reason = "a mounted file cannot be renamed; a reader that sees a partial file falls back to DNS"
 )]
 fn write(path: &Path, hints: &AddressHints, suffix: &str) -> std::io::Result<()> {
     let old = std::fs::read_to_string(path)?;
     let kept = old.lines().filter(|line| !line.ends_with(MARK)).map(|line| format!("{line}\n"));
     let members = hints.iter().filter(|(name, _)| name.ends_with(suffix));
-    let added = members.flat_map(|(name, all)| all.iter().map(move |it| format!("{it} {name}{MARK}\n")));
+    let added = members.flat_map(|(name, ips)| ips.iter().map(move |ip| format!("{ip} {name}{MARK}\n")));
     let new: String = kept.chain(added).collect();
     if new == old { Ok(()) } else { std::fs::write(path, new) }
 }

@@ -37,6 +37,13 @@ pub(crate) struct LocalEtcd {
     cached: RefCell<Option<CachedClient<Clients>>>,
 }
 
+/// What etcd is busy with, as far as it matters for a defragmentation.
+pub(crate) struct Load {
+    pub(crate) heap_bytes: u64,
+    /// Whether a client is reading a snapshot.
+    pub(crate) sends_snapshot: bool,
+}
+
 /// A member in the response of `/members` (`api/membership/member.go`).
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -93,18 +100,15 @@ impl LocalEtcd {
         self.metrics().await?.lines().find_map(|line| line.strip_prefix(WATCH_STREAMS_METRIC)?.parse().ok())
     }
 
-    /// The size of etcd's heap in bytes, and whether a client is reading a snapshot.
-    pub(crate) async fn heap_and_snapshot(&self) -> Option<(u64, bool)> {
+    /// Reads etcd's load from its metrics. Returns `None` if they cannot be read.
+    pub(crate) async fn load(&self) -> Option<Load> {
         let text = self.metrics().await?;
-        let sum = |name: &str, label: &str| {
-            let lines = text.lines().filter(|line| line.starts_with(name) && line.contains(label));
-            lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>() as u64
-        };
-
-        let [started, handled] = CALL_METRICS.map(|name| sum(name, r#"grpc_method="Snapshot""#));
-        Some((sum(HEAP_METRIC, ""), started > handled))
+        let snapshot_calls = Some(r#"grpc_method="Snapshot""#);
+        let [started, handled] = CALL_METRICS.map(|name| sum_metric(&text, name, snapshot_calls));
+        Some(Load { heap_bytes: sum_metric(&text, HEAP_METRIC, None), sends_snapshot: started > handled })
     }
 
+    /// The text of `/metrics`, or `None` if the request fails.
     pub(crate) async fn metrics(&self) -> Option<String> {
         let response = self.clients().await.ok()?.http.get(&self.metrics_url).send().await.ok()?;
         String::from_utf8(read_body(response).await?).ok()
@@ -141,6 +145,7 @@ impl PeerApiMember {
             id: MemberId(self.id),
             name: self.name,
             peer_urls: self.peer_urls,
+            // A member publishes its client URLs when it first starts.
             started: !self.client_urls.is_empty(),
             client_urls: self.client_urls,
             learner: self.is_learner,
@@ -148,6 +153,14 @@ impl PeerApiMember {
     }
 }
 
+/// Adds up the samples of the metric `name`. With a `label`, only the samples that have it count.
+fn sum_metric(metrics: &str, name: &str, label: Option<&str>) -> u64 {
+    let samples = metrics.lines().filter(|line| line.starts_with(name));
+    let selected = samples.filter(|line| label.is_none_or(|label| line.contains(label)));
+    selected.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>() as u64
+}
+
+/// Returns `None` if the transfer fails, or if the body exceeds [`MAX_RESPONSE_BYTES`].
 async fn read_body(mut response: reqwest::Response) -> Option<Vec<u8>> {
     let mut content = Vec::new();
     while let Some(part) = response.chunk().await.ok()? {

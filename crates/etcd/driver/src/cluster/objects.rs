@@ -22,8 +22,8 @@ pub(crate) fn template_quota(set: &StatefulSet) -> Option<Bytes> {
     arguments.values.get("etcd.quota")?.as_str()?.to_owned().try_into().ok()
 }
 
-/// Returns whether the template has no `instance.hostsFile`, if the Pilothouse chart has rendered
-/// the arguments.
+/// Returns whether the template has no `instance.hostsFile`. Returns `false` unless the Pilothouse
+/// chart has rendered the arguments.
 pub(crate) fn template_lacks_hosts_file(set: &StatefulSet) -> bool {
     supervisor_container(set)
         .is_some_and(|(_, arguments)| arguments.values.get("instance.hostsFile").is_none())
@@ -44,6 +44,7 @@ fn supervisor_container(set: &StatefulSet) -> Option<(&Container, ContainerArgum
 }
 
 /// Returns whether the files in `directory` are deleted with the Pod. The innermost mount decides.
+/// A directory outside all mounts is in the container's own file system, and thus ephemeral.
 pub(crate) fn is_ephemeral(pod: &Pod, directory: &Path) -> bool {
     let Some(spec) = &pod.spec else { return true };
     let mounts = spec.containers.iter().flat_map(|container| container.volume_mounts.iter().flatten());
@@ -68,7 +69,8 @@ pub(crate) fn last_container_crash(pod: &Pod) -> Option<i64> {
         return None;
     }
 
-    // The kubelet waits for up to 5 minutes before a restart, and that time proves nothing.
+    // The crash lasts until the restart. The kubelet delays that for up to 5 minutes, which must not
+    // count as time without a crash.
     let running = status.state.as_ref().and_then(|state| state.running.as_ref());
     let restarted_at = running.and_then(|running| running.started_at.as_ref());
     Some(restarted_at.or(exit.finished_at.as_ref())?.0.as_second())

@@ -87,6 +87,7 @@ impl PeerStatus {
         Successor {
             id,
             flush_time,
+            // A member whose data was deleted is about to be replaced, so it ranks like a slow one.
             disk_slow: self.disk_slow || self.data_deleted,
             in_cooldown: self.in_cooldown,
         }
@@ -101,6 +102,7 @@ impl PeerStatus {
     /// - It may be restarting, so it is not removed as a dead member.
     /// - Unless it is ready, it may be defragmenting, so no other member is defragmented.
     pub(crate) fn from_document(document: &StatusDocument) -> Self {
+        // The supervisor has not published anything yet.
         let Some(value) = &document.peer else { return Self::default() };
         match Versioned::deserialize(value) {
             Ok(Versioned { version: VERSION, status }) => status,

@@ -73,7 +73,8 @@ impl Peers {
             return NameOwner::AnotherProcess;
         }
 
-        // Every container has the same process ID, but `since` has nanoseconds.
+        // The timestamp `since` has nanoseconds, so it identifies this supervisor. A process ID would
+        // not, because it is the same in every container.
         if supervisor.since == own.since { NameOwner::ThisSupervisor } else { NameOwner::Unknown }
     }
 
@@ -81,6 +82,7 @@ impl Peers {
     /// not be the URLs of the Pod that has the entry's name.
     pub(crate) async fn entry_answers(&self, entry: &ListedMember) -> bool {
         let me = self.desired.me();
+        // The query uses only the client URL, so the other fields do not matter.
         let at_url = |url: &String| KnownMember { client_url: url.clone(), ..me.clone() };
         let query = async |peer: Peer| peer.connect().await?.status(REQUEST_TIMEOUT).await.ok();
         let statuses = self.query(entry.client_urls.iter().map(at_url).collect(), query).await;
@@ -91,22 +93,23 @@ impl Peers {
     /// to their etcd. Only a leader reports the number of voters, so `known_voters` applies without one.
     pub(crate) async fn diagnosis(&self, known_voters: usize) -> Diagnosis {
         let query = async |peer: Peer| {
+            // Without a supervisor to ask, etcd itself is queried. This query does not reveal the leader.
             if peer.member.health_url.is_none() {
                 let quorum = peer.connect().await?.quorum(PROBE_INTERVAL).await.ok()?;
-                return Some((Some(quorum.voters()), false));
+                return Some(ServingPeer { voters: Some(quorum.voters()), leads: false });
             }
 
-            // Unlike for a shutdown, a peer in doubt counts. Otherwise slow peers would never let a hung
-            // member be killed.
+            // A slow peer whose read is late counts as serving here, unlike for a shutdown. Otherwise a
+            // hung member with slow peers would never be killed.
             let signals = peer.document().await.filter(StatusDocument::is_serving)?.signals;
-            Some((signals.voters, signals.leader == Some(true)))
+            Some(ServingPeer { voters: signals.voters, leads: signals.leader == Some(true) })
         };
 
         let serving = self.query(self.desired.others(), query).await;
         Diagnosis {
             peers_serving: serving.len(),
-            voters: serving.iter().filter_map(|(voters, _)| *voters).max().unwrap_or(known_voters),
-            peer_leads: serving.iter().any(|(_, leads)| *leads),
+            voters: serving.iter().filter_map(|peer| peer.voters).max().unwrap_or(known_voters),
+            peer_leads: serving.iter().any(|peer| peer.leads),
             ..Diagnosis::default()
         }
     }
@@ -246,6 +249,14 @@ impl Peers {
     }
 }
 
+/// What a peer that serves contributes to a [`Diagnosis`].
+struct ServingPeer {
+    /// The number of voters, if the peer reports it.
+    voters: Option<usize>,
+    leads: bool,
+}
+
+/// One member to query. It owns its clients, so that a query can run as a task.
 struct Peer {
     member: KnownMember,
     tls: TlsFiles,
@@ -278,6 +289,7 @@ impl Peer {
     async fn quorum(&self) -> (bool, Option<Quorum>) {
         let Some(client) = self.connect().await else { return (false, None) };
         match tokio::join!(client.status(REQUEST_TIMEOUT), client.quorum(REQUEST_TIMEOUT)) {
+            // A denial is a response too.
             (Err(_), Err(error)) if !error.is_denied() => {
                 tracing::debug!(peer = self.member.name, %error, "peer did not respond");
                 (false, None)
@@ -286,6 +298,7 @@ impl Peer {
         }
     }
 
+    /// The supervisor's `/statusz`, or `None` if its address is unknown or the request fails.
     async fn document(&self) -> Option<StatusDocument> {
         self.health.status(self.member.health_url.as_ref()?).await.ok()
     }
@@ -313,9 +326,9 @@ fn peer_state(name: String, document: Option<&StatusDocument>) -> PeerState {
         _ => PeerIntent::Stays,
     };
 
-    // A peer that delays its shutdown is still probed and stays ready. It is unready from the
-    // moment SIGTERM is sent, although etcd runs for a few more seconds.
-    // A slow peer is ready while its read is late, but may have just frozen.
+    // A peer that delays its shutdown still serves. It stops counting when SIGTERM is sent, although
+    // etcd runs for a few more seconds. Readiness alone is not enough: a slow peer stays ready while
+    // its read is late, but may have just frozen.
     PeerState { name, serves: document.is_working(), intent }
 }
 

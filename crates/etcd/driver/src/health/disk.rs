@@ -15,7 +15,8 @@ use crate::cluster::PeerStatus;
 use crate::member::Member;
 use crate::volume::VolumeFiles;
 
-/// How long a copy of the database can excuse one flush. A disk with 125 MiB/s writes 3.6 GiB in this time.
+/// How long one flush may take during a defragmentation or a recovery before the disk counts as hung.
+/// Both copy the database. A disk with 125 MiB/s writes 3.6 GiB in this time.
 const HUNG_FLUSH_DURING_COPY: Duration = Duration::from_secs(30);
 
 /// Runs as long as the supervisor, because a hung disk can also keep etcd from starting again.
@@ -52,14 +53,17 @@ pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>
         };
 
         let is_suspect = disk.state() == DiskState::Healthy && took >= SLOW_FLUSH;
-        if !(is_suspect && Box::pin(is_copying_database(&member)).await) {
-            disk.record_flush(took, member.started.elapsed());
-            publish(&member, disk);
+        if is_suspect && Box::pin(is_copying_database(&member)).await {
+            // The copy explains the slow flush, so it does not count against a healthy disk.
+            continue;
         }
+
+        disk.record_flush(took, member.started.elapsed());
+        publish(&member, disk);
     }
 }
 
-/// Whether a copy of the database explains a slow flush.
+/// Whether this member, or a peer that may share its disk, is copying its database.
 async fn is_copying_database(member: &Member) -> bool {
     member.peer_status.current().defragmenting
         || member.status.document().signals.recovering
@@ -67,7 +71,8 @@ async fn is_copying_database(member: &Member) -> bool {
 }
 
 fn publish(member: &Member, disk: DiskMonitor) {
-    // Each new text is logged, so the problem keeps the time that it began with.
+    // The problem is set only when the state changes. Its text has a flush time, and each new text
+    // would be logged.
     if member.disk.replace(disk).state() != disk.state() {
         member.status.problem("slowDisk", problem(member, &disk));
     }

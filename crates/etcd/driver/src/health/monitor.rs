@@ -19,8 +19,8 @@ use crate::volume::{VolumeError, VolumeFiles};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Used until the member has served, because peers may be waiting to learn whether it has data.
 const FAST_INTERVAL: Duration = Duration::from_millis(200);
-/// A member that was only waiting for its peers to start has served by this time. Each check costs a
-/// TLS handshake, so it is repeated no sooner.
+/// The time before and between checks for too few replicas. A member that only waits for its peers to
+/// start serves sooner. Each check costs a TLS handshake.
 const CHECK_REPLICAS_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
@@ -47,6 +47,7 @@ struct Monitor<'a> {
     child: &'a Child,
     restarts: RestartRequester,
     replicas_checked: Instant,
+    /// The check that is still running. It can outlast a round.
     volume_check: Option<VolumeCheck>,
     last_diagnosis: Option<Instant>,
 }
@@ -68,7 +69,8 @@ struct VolumeState {
 }
 
 impl VolumeState {
-    /// A member that `serves` is neither receiving nor defragmenting its database.
+    /// Reads the volume. A member that `serves` is neither receiving nor defragmenting its database,
+    /// so those files are skipped.
     fn read(volume: &VolumeFiles, serves: bool) -> Result<Self, VolumeError> {
         Ok(Self {
             has_data: volume.has_data()?,
@@ -97,12 +99,13 @@ impl Monitor<'_> {
         let served = check.served;
         self.volume_check = None;
 
+        // An unreadable volume may hold a recovery request, so the recovery task checks for itself.
         let Ok(Ok(volume)) = result else { return child.recovery_due.notify_one() };
         if volume.has_recovery_files {
             child.recovery_due.notify_one();
         }
 
-        let already_known = child.health().data_deleted();
+        let deletion_was_known = child.health().data_deleted();
         let VolumeState { has_data, defrag_file_modified, database_inode, .. } = volume;
         child.observe(Observation::Files(Files { served, has_data, defrag_file_modified, database_inode }));
         member.peer_status.update(|status| {
@@ -117,7 +120,8 @@ impl Monitor<'_> {
         if has_data || !child.health().data_deleted() {
             return;
         }
-        if already_known {
+
+        if deletion_was_known {
             // Keep etcd running: it may hold the last copy, or a vote that is needed to replace
             // other members. This waits for the second check, because the deletion may still be
             // running and would fail on directories that reappear. On failure, etcd only exits
@@ -157,7 +161,8 @@ impl Monitor<'_> {
             ..peers
         }));
 
-        // The membership task may get no status from etcd, or wait for the disk itself.
+        // Corrects a published leader signal. The membership task normally does that, but it may get
+        // no status from etcd, or be blocked by the disk.
         member.status.signal(|it| it.leader = it.leader.map(|_| child.leads()));
         self.publish_defragmenting(child.is_defragmenting());
 
@@ -176,7 +181,7 @@ impl Monitor<'_> {
         });
     }
 
-    /// Whether etcd is alive and still a learner.
+    /// Whether etcd is alive and still a learner. Requests a restart if the cluster has removed it.
     ///
     /// etcd responds on its peer port from the start. It responds to clients only
     /// once it has all of the leader's data, which can take longer than any other start. The role
@@ -187,40 +192,44 @@ impl Monitor<'_> {
             return false;
         }
 
-        let entry = async {
-            let quorum = member.peers.serving_client().await?.quorum(REQUEST_TIMEOUT).await.ok()?;
-            Some(quorum.members.into_iter().find(|listed| member.desired.me().is(listed)))
-        };
-        let (stored_list, entry) = tokio::join!(member.etcd.stored_member_list(), entry);
+        let peers_quorum = async { member.peers.serving_client().await?.quorum(REQUEST_TIMEOUT).await.ok() };
+        let (stored_list, quorum) = tokio::join!(member.etcd.stored_member_list(), peers_quorum);
+        let is_alive = stored_list.is_some();
 
-        if entry == Some(None) {
+        // Without a quorum, the member's role is unknown.
+        let Some(quorum) = quorum else { return false };
+        let Some(me) = quorum.members.iter().find(|listed| member.desired.me().is(listed)) else {
             // The leader removed this learner because it stalled. etcd learns of its removal when it
             // connects to a peer, but a learner without the leader's data knows no peers.
             self.child.removed.set(true);
             self.restarts.request("the cluster has removed this member, which must join again");
             // Other members are waiting for the lock.
             drop(member.rejoin_lock.take());
-        }
+            return false;
+        };
 
-        stored_list.is_some() && entry.flatten().is_some_and(|me| me.learner)
+        is_alive && me.learner
     }
 
+    /// Returns instructions if the StatefulSet has too few replicas for a quorum. Returns `None` if
+    /// it has enough, or if that cannot be determined.
     async fn check_replicas(&self) -> Option<String> {
         let desired = &self.member.desired;
         let set = desired.set()?;
         let listed = self.member.etcd.stored_member_list().await?;
-        let check = || too_few_replicas(&set.describe(), &desired.known(), &listed);
+        let shortage = || too_few_replicas(&set.describe(), &desired.known(), &listed);
 
-        // Only a shortage is worth a request to the management cluster.
-        check()?;
+        // Returns early without a shortage, which spares a request to the management cluster.
+        shortage()?;
         // The operator may have scaled up since etcd was started.
         desired.refresh().await;
-        check()
+        shortage()
     }
 
-    /// If several data directories were deleted, the member with the lowest name goes first. An
-    /// order is needed because all supervisors notice in the same second, and each sees the others
-    /// serve.
+    /// Whether this member and a peer with a lower name have both lost their data directories.
+    ///
+    /// The lowest name is replaced first. An order is needed because all supervisors notice in the
+    /// same second, and each sees the others serve.
     async fn peer_is_replaced_first(&self) -> bool {
         if !self.child.health().data_deleted() {
             return false;

@@ -20,7 +20,7 @@ pub(super) fn too_few_replicas(
         return None;
     }
 
-    // The chart accepts only odd numbers.
+    // Rounds up to an odd number, because the chart accepts no other.
     let replicas = voters | 1;
     Some(format!(
         "no quorum: the cluster has {voters} members and needs {}, but {set} runs only {available}; set \

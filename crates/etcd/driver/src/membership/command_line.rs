@@ -53,7 +53,7 @@ impl Start {
     }
 
     fn existing(member: &Member, members: Vec<(String, String)>) -> Self {
-        // The token matters only for bootstrapping.
+        // etcd uses the token only for bootstrapping, so any text will do without a record.
         let token = member.last_record.borrow().as_ref().map_or("unknown", |record| &record.token).to_owned();
         Self { members, token, state: InitialClusterState::Existing }
     }

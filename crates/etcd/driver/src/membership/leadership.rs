@@ -16,9 +16,12 @@ use crate::child::Child;
 use crate::cluster::{PeerStatus, REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
 
+/// Moves the leadership, and then the clients, away from this member if its disk stays slow.
+///
 /// Runs until it is dropped. It acts on the status that the membership task reads, and sends no request
 /// until a handover is due.
 pub(crate) async fn leave_slow_disk(member: Rc<Member>, child: Rc<Child>, restarts: RestartRequester) {
+    // `None` until this etcd has led. Before that, it has no leadership or clients to move.
     let mut last_led = None;
     let mut leads = false;
     loop {
@@ -43,7 +46,8 @@ pub(crate) async fn leave_slow_disk(member: Rc<Member>, child: Rc<Child>, restar
             Some(Handover::Restart) => {
                 restarts
                     .request("moving the API servers to another member, because this member's disk is slow");
-                // A postponed restart must be requested again.
+                // The planner asks for a postponed restart again after its backoff.
+                // Counting as having just led keeps it from doing so at once.
                 last_led = Some(member.started.elapsed());
             }
             None => {}
@@ -51,6 +55,7 @@ pub(crate) async fn leave_slow_disk(member: Rc<Member>, child: Rc<Child>, restar
     }
 }
 
+/// Asks the planner for a handover, unless an eviction, a defragmentation or a recovery is running.
 async fn plan(member: &Member, child: &Child, last_led: Option<Duration>) -> Option<Handover> {
     let listed = child.members.borrow().clone();
     let candidates = candidates(member, &listed).await;

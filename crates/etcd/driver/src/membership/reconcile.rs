@@ -32,8 +32,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const SETTLE_TIME: Duration = Duration::from_secs(30);
 /// How often a follower lists the members, to learn that the desired members have changed.
 const FOLLOWER_LIST_INTERVAL: Duration = Duration::from_secs(30);
-/// A follower that serves has a leader, whose supervisor checks the record and the desired members.
-/// So it reads them only at every fifth opportunity.
+/// The factor by which a serving follower reads the record and the desired members less often. The
+/// leader's supervisor checks both anyway.
 const FOLLOWER_SLOWDOWN: u32 = 5;
 /// The time between rounds until the member serves and has checked the cluster record. It is short,
 /// so that the member's IDs appear quickly.
@@ -60,6 +60,7 @@ pub(crate) async fn reconcile(member: Rc<Member>, child: Rc<Child>) {
         last_change: started,
         next_list: started,
     };
+    // An unreadable file only hides the notice.
     let last_repair = member.volume.blocking(VolumeFiles::last_repair).await.unwrap_or_default();
     let repair_notice = ProblemGuard::new(&member.status, "repair");
 
@@ -72,7 +73,7 @@ pub(crate) async fn reconcile(member: Rc<Member>, child: Rc<Child>) {
         child.observed.notify_waiters();
 
         let interval = reconciler.interval();
-        // Peers act on this member's status, so it must be current if there are any.
+        // Only a single member may poll less often to save power. Peers would act on a stale status.
         let is_alone = child.leads() && child.members.borrow().len() == 1;
         member.status.set_low_power(member.config.low_power && is_alone && interval == IDLE_INTERVAL);
         child.pause(member.status.next_check(interval)).await;
@@ -86,15 +87,19 @@ struct Reconciler<'a> {
     stored_identity: Option<Identity>,
     stored_version: Option<Release>,
     downgrade_problem: ProblemGuard,
+    /// When the last update of the record began. `None` until the member serves as a voter.
     record_checked: Option<Instant>,
     record_error: Option<Failure>,
     quarantine_cleared: bool,
     /// When the cluster was last seen to change or to be incomplete.
     last_change: Instant,
+    /// When a follower lists the members again.
     next_list: Instant,
 }
 
 impl Reconciler<'_> {
+    /// Returns the time until the next round. The settle time begins only after the first check of
+    /// the record.
     fn interval(&mut self) -> Duration {
         if self.record_checked.is_none() {
             self.last_change = Instant::now();
@@ -126,12 +131,14 @@ impl Reconciler<'_> {
         self.downgrade_problem.set(downgrade::enabled(&status, self.stored_version));
 
         if self.child.serves() && !status.learner {
+            // A member that serves as a voter has overcome its earlier crashes.
             member.save_crashes(CrashHistory::default()).await;
             self.update_record_if_due(&status).await;
             self.release_rejoin_lock(&etcd).await;
             self.clear_quarantine().await;
         }
 
+        // Only the leader fills in the collections, in `manage_learners`.
         let view = ClusterView {
             me: status.member,
             leader: status.leader,
@@ -159,6 +166,7 @@ impl Reconciler<'_> {
         Ok(())
     }
 
+    /// Shares etcd's status with the other tasks, and shows it in `/statusz`.
     fn publish(&mut self, status: &MemberStatus) {
         let before = self.child.status.replace(Some(status.clone()));
         if before.is_none_or(|before| before.leader != status.leader) {
@@ -170,6 +178,7 @@ impl Reconciler<'_> {
         registry.detail("clusterId", &status.cluster.to_string());
         registry.signal(|it| it.leader = Some(self.child.leads()));
         if !status.is_leader() {
+            // Only the leader reports the members.
             registry.detail("members", "");
             registry.signal(|it| {
                 it.members = None;
@@ -207,6 +216,7 @@ impl Reconciler<'_> {
         if let Err(error) =
             self.member.volume.blocking(move |volume| volume.write_cluster_version(version)).await
         {
+            // The next round tries again.
             self.stored_version = None;
             tracing::warn!(error = error_chain(&error), "failed to store the cluster version");
         }
@@ -266,9 +276,9 @@ impl Reconciler<'_> {
             marked == *stored
         };
 
-        let record = match stored.filter(is_current) {
-            Some(record) => record,
-            None => member.record.change(mark_started).await?,
+        let record = match stored {
+            Some(record) if is_current(&record) => record,
+            _ => member.record.change(mark_started).await?,
         };
 
         if record.abandoned.contains(&cluster) {
@@ -306,6 +316,7 @@ impl Reconciler<'_> {
         }
     }
 
+    /// The leader's part of a round: publishes the member list, and promotes or removes learners.
     async fn manage_learners(
         &mut self,
         etcd: &MemberClient,

@@ -96,22 +96,27 @@ fn remaining_successor(
     let mut candidates = Vec::new();
     for entry in listed.iter().filter(|entry| serving.contains(&entry.id)) {
         let Some(known) = member.desired.find(entry) else { continue };
+        // A voter whose supervisor does not respond stays a candidate, with an unknown flush time.
         let supervisor = supervisors.get(&known.name).copied().unwrap_or_default();
         candidates.push(supervisor.successor(entry.id));
     }
     choose_successor(&candidates).map(|successor| successor.id)
 }
 
-/// The voters that serve a linearizable read. The caller has just made one on `me`.
+/// The voters that serve a linearizable read. `me` always counts, because the caller has just read
+/// from it.
 async fn serving_voters(
     member: &Member,
     set: &StatefulSetMembers,
     me: MemberId,
     listed: &[ListedMember],
 ) -> BTreeSet<MemberId> {
-    let others = listed.iter().filter(|listed| !listed.learner && listed.id != me);
-    let others: Vec<(MemberId, KnownMember)> =
-        others.filter_map(|listed| Some((listed.id, set.resolve(listed)?.1))).collect();
+    let mut others = Vec::new();
+    for entry in listed.iter().filter(|entry| !entry.learner && entry.id != me) {
+        if let Some((_ordinal, known)) = set.resolve(entry) {
+            others.push((entry.id, known));
+        }
+    }
 
     let names = member.peers.serving_among(others.iter().map(|(_, known)| known.clone()).collect()).await;
     let serving = others.into_iter().filter(|(_, known)| names.contains(&known.name)).map(|(id, _)| id);

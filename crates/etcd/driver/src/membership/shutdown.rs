@@ -37,16 +37,19 @@ pub(crate) async fn check_restart(member: &Member, child: &Child) -> RestartChec
 
 /// Returns when etcd may be sent SIGTERM. The caller must then run the handover, if there is one.
 pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progress) -> Option<FinalHandover> {
+    // The quorum of an abandoned cluster must not be protected.
     if child.abandoned.get() {
         return None;
     }
 
+    // A stopping etcd accepts no new calls, so a leader opens the call for its handover now.
     let mut transfer = None;
     if child.serves() && local_state(member, child).await.leads {
         transfer = Box::pin(open_transfer(member)).await;
     }
 
     let successor = Box::pin(until_safe(member, child, progress, transfer.is_some())).await;
+    // Without an open call or without a successor, etcd transfers the leadership itself.
     Some(FinalHandover { transfer: transfer?, successor: successor? })
 }
 
@@ -59,38 +62,40 @@ async fn until_safe(
 ) -> Option<MemberId> {
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
     let mut started = Instant::now();
-    let mut all_stop = false;
-    let mut surplus = false;
+    let mut all_are_stopping = false;
+    let mut is_surplus = false;
     let mut next_refresh = started;
 
     loop {
         if Instant::now() >= next_refresh {
             next_refresh = Instant::now() + REFRESH_INTERVAL;
             match member.desired.refresh().await {
-                Lookup::Excluded(reason) if !surplus => {
+                Lookup::Excluded(reason) if !is_surplus => {
                     tracing::info!(reason, "this member is leaving the cluster permanently");
-                    surplus = true;
+                    is_surplus = true;
                 }
-                Lookup::NoMembers(reason) if !all_stop => {
+                Lookup::NoMembers(reason) if !all_are_stopping => {
                     tracing::info!(reason, "all members are stopping and none is expected back");
-                    all_stop = true;
+                    all_are_stopping = true;
                     if let Some(set) = member.desired.set() {
+                        // In a pause, the components that use etcd stop first.
                         Box::pin(PauseOrder::Etcd.wait(&set.api, &member.config, progress)).await;
+                        // The planner's timeouts do not include that wait.
                         started = Instant::now();
                     }
                 }
                 Lookup::Included => {
-                    all_stop = false;
-                    surplus = false;
+                    all_are_stopping = false;
+                    is_surplus = false;
                 }
                 Lookup::Excluded(_) | Lookup::NoMembers(_) | Lookup::Unknown(_) => {}
             }
         }
-        child.leaving.set(surplus && !all_stop);
+        child.leaving.set(is_surplus && !all_are_stopping);
 
-        // This comes first, because nothing may delay SIGTERM after the quorum was checked.
+        // The successor is chosen first, because nothing may delay SIGTERM after the check of the quorum.
         let mut successor = None;
-        if needs_successor && !all_stop {
+        if needs_successor && !all_are_stopping {
             successor = Box::pin(best_successor(member, child)).await;
         }
 
@@ -104,7 +109,7 @@ async fn until_safe(
             progress.waiting(&waiting_for, Some("the StatefulSet no longer includes this member"));
         } else {
             let mut peers = member.peers.states().await;
-            if all_stop {
+            if all_are_stopping {
                 peers.iter_mut().for_each(PeerState::assume_stopping);
             }
 
@@ -113,6 +118,7 @@ async fn until_safe(
                 ShutdownStep::Stop => return successor,
                 ShutdownStep::Recheck => {}
                 ShutdownStep::WaitForFollowers => progress.waiting("the followers to stop first", None),
+                // A restart that raises the quota of a full etcd may interrupt the quorum.
                 ShutdownStep::WaitForQuorum(_) if child.interrupts_quorum.get() => return successor,
                 ShutdownStep::WaitForQuorum(detail) => {
                     progress.waiting("enough other members to keep etcd's quorum", Some(&detail));
@@ -148,6 +154,8 @@ pub(crate) async fn confirm_new_leader(member: &Member, me: Option<MemberId>) {
     }
 }
 
+/// The local member as the shutdown planner sees it. If etcd does not respond, its last status and
+/// the number of desired members stand in.
 pub(crate) async fn local_state(member: &Member, child: &Child) -> LocalState {
     let listed = Box::pin(async { member.etcd.grpc().await?.member_list(MEMBER_LIST_TIMEOUT).await });
     let status = Box::pin(async { member.etcd.grpc().await?.status(MEMBER_LIST_TIMEOUT).await });
@@ -164,6 +172,7 @@ async fn leaving_view(member: &Member, child: &Child, shutdown_started: Instant)
     let my_id = child.member_id();
     let listed = match Box::pin(async { member.etcd.grpc().await?.quorum(REQUEST_TIMEOUT).await }).await {
         Ok(quorum) => quorum.members,
+        // A learner cannot read the list. It does not vote, so its role is all that matters.
         Err(error) if error.is_from_learner() => {
             return Some(LeavingView { listed: Some(MemberRole::Learner), ..LeavingView::default() });
         }
@@ -176,6 +185,7 @@ async fn leaving_view(member: &Member, child: &Child, shutdown_started: Instant)
     let my_role = my_entry.map(|me| if me.learner { MemberRole::Learner } else { MemberRole::Voter });
     let my_ordinal = set.ordinal(&member.name)?;
 
+    // Surplus members leave in descending order of their ordinals.
     let mut higher = None;
     let mut other_voters = Vec::new();
     for other in listed.iter().filter(|entry| !is_me(entry)) {

@@ -127,6 +127,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
 
     let mut observation = observe(member).await?;
     let mut step = next_step(&observation);
+    // Data that no supervisor has started yet may come from an etcd with a higher quota.
     if observation.volume.is_taken_over() {
         let database = member.volume.blocking(VolumeFiles::database_bytes).await?;
         if let Some(rejected) = check_quota(member, database) {
@@ -151,10 +152,12 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
         step = next_step(&observation);
     }
 
+    // A new record would bootstrap an empty cluster, which must not happen while a restore is due.
     if step == Step::CreateRecord && member.config.restore.required {
-        return Ok(Box::pin(recovery::restore_staged(member, recovery))
-            .await?
-            .map_or(Outcome::Progress, Outcome::AwaitRestore));
+        return Ok(match Box::pin(recovery::restore_staged(member, recovery)).await? {
+            Some(obstacle) => Outcome::AwaitRestore(obstacle),
+            None => Outcome::Progress,
+        });
     }
     if step == Step::CreateRecord
         && let Some(detail) = recovery::unfinished_restore(recovery)
@@ -181,10 +184,12 @@ async fn check_preconditions(
     observation: &Observation,
 ) -> Result<Option<Outcome>, StepError> {
     let joins = matches!(step, Step::TakeRejoinLock | Step::AddSelfAsLearner);
-    // A learner that cannot store the leader's database does not exit. It discards one transfer
-    // after another.
+
+    // The space for a copy of the leader's database is checked in advance. A learner that cannot store
+    // the copy does not exit, but discards one transfer after another.
     let needs_copy = joins || (*step == Step::StartExisting && observation.awaits_database());
     let peers = if needs_copy { member.peers.etcd_statuses().await } else { Vec::new() };
+    // Zero if no copy is needed, or if no peer responds.
     let copy_bytes = peers.iter().map(|status| status.database_bytes).max().unwrap_or_default();
 
     if joins {
@@ -215,8 +220,9 @@ async fn check_preconditions(
 /// Does what must immediately precede the `start` that `step` stands for.
 async fn prepare_start(member: &Member, step: &Step, start: &Start) -> Result<(), StepError> {
     if matches!(step, Step::StartJoining(_)) {
-        // The identity marks the learner's entry as unused, which ends with this start. If the
-        // data is lost afterwards, reusing the entry would make raft rely on a missing log.
+        // An identity without data means that the learner's entry was never used, and may be reused.
+        // This start uses the entry. If the data is lost afterwards, reusing the entry would make raft
+        // rely on a missing log.
         member.volume.blocking(VolumeFiles::remove_identity).await?;
     }
     tokio::time::sleep(start.delay(&member.name)).await;
@@ -237,7 +243,8 @@ fn check_join(member: &Member, peers: &[MemberStatus], database: u64) -> Option<
         return Some(Outcome::Blocked { waiting_for, detail: problem.message.clone(), problem });
     }
 
-    // With the peers' own quota, this member is no fuller than they are. They may need it to free space.
+    // Only a quota below that of all peers is checked. With the same quota, this member is no fuller
+    // than they are, and they may need it to free space.
     let quota = member.quota.get();
     let has_lower_quota = peers.iter().all(|peer| peer.quota_bytes.is_none_or(|theirs| quota < theirs));
     if has_lower_quota { check_quota(member, database) } else { None }
@@ -326,6 +333,7 @@ async fn observe(member: &Member) -> Result<Observation, StepError> {
         }
     };
 
+    // `iterate` fills in `live` and `has_duplicate` if the planner asks for the peers.
     Ok(Observation {
         me: member.name.clone(),
         desired: member.desired.known().iter().map(KnownMember::desired).collect(),
@@ -340,7 +348,8 @@ async fn observe(member: &Member) -> Result<Observation, StepError> {
 
 /// Checks whether another process runs as this member (`docs/design/etcd.md#duplicates`).
 async fn has_duplicate(member: &Member, observation: &Observation) -> bool {
-    // A member with data changes no entry, and neither does one that finds no quorum.
+    // A duplicate does harm by replacing the original's entry in the member list. Only a member that
+    // has no data and finds a quorum would do that.
     let has_quorum = observation.live.as_ref().is_some_and(|live| live.quorum.is_some());
     if observation.volume.data == Data::Present || !has_quorum {
         return false;
@@ -364,6 +373,7 @@ fn wait_for_duplicate(member: &Member) -> Outcome {
     }
 }
 
+/// The record as the planner of the member `me` sees it.
 fn record_view(mut record: ClusterRecord, me: &str) -> Record {
     let mine = record.members.remove(me);
     Record::Present {
@@ -378,6 +388,7 @@ fn record_view(mut record: ClusterRecord, me: &str) -> Record {
     }
 }
 
+/// Carries out a step that does not start etcd.
 async fn execute(member: &Member, step: Step, observation: &Observation) -> Result<Outcome, StepError> {
     let volume_id = &observation.volume.id;
     match step {
@@ -444,13 +455,13 @@ fn classify_wait(waiting_for: String, detail: String, observation: &Observation)
     Outcome::Failing { waiting_for, detail, problem: Problem::new(Reason::EtcdDataLost, message, remedy) }
 }
 
+/// Whether a cluster has existed, and all members are known to be empty now.
 fn has_lost_all_data(observation: &Observation) -> bool {
-    let peers = observation.live.as_ref().map(|live| &live.peers);
-    matches!(observation.record, Record::Present { cluster: Some(_), .. })
-        && observation.volume.data != Data::Present
-        && peers.is_some_and(|peers| {
-            peers.iter().all(|peer| peer.report == PeerVolume::Empty && !peer.etcd_answers)
-        })
+    let Some(live) = &observation.live else { return false };
+    let cluster_existed = matches!(observation.record, Record::Present { cluster: Some(_), .. });
+    let peers_are_empty =
+        live.peers.iter().all(|peer| peer.report == PeerVolume::Empty && !peer.etcd_answers);
+    cluster_existed && observation.volume.data != Data::Present && peers_are_empty
 }
 
 async fn create_record(member: &Member, record: &ClusterRecord) -> Result<(), StepError> {
@@ -528,6 +539,7 @@ struct Waiter<'a> {
     progress: &'a dyn Progress,
     backoff: Backoff,
     log: WaitLog,
+    /// What the last report waited for, and its detail.
     reported: Option<(String, String)>,
 }
 

@@ -49,6 +49,8 @@ impl Condition for Compatible<'_> {
     }
 }
 
+/// Checks `version` against the cluster version.
+///
 /// `stored` is the cluster version when this member last served. The member may have been out of
 /// the cluster since, so the peers decide if nothing is stored or the stored version would reject.
 async fn check_skew(

@@ -35,10 +35,12 @@ pub(super) async fn build(
     let own_revision = accepted.position.map_or(0, |position| Position::from(position).revision);
     let revision = match &accepted.snapshot {
         Some(snapshot) => snapshot.revision,
+        // If etcdutl cannot read the revision now, the one in the accepted request stands in.
         None => recovery.etcdutl.status(&database).await.map_or(own_revision, |content| content.revision),
     };
 
-    // Clients may have seen revisions of this member, of an earlier recovery, or of the backup.
+    // Clients may have seen revisions of this member, of an earlier recovery, or of the backup. An
+    // unknown revision counts as 0. The new revision also follows the clock, which covers that case.
     let recorded_revision = read_record(member).await.ok().and_then(|record| record.first_revision);
     let highest_revision = own_revision.max(recorded_revision.unwrap_or(0)).max(request.highest_revision);
 
@@ -61,8 +63,8 @@ pub(super) async fn build(
     Box::pin(builder.finish()).await
 }
 
-/// Another backup may have been staged while the supervisor was down. Its changes belong to another
-/// snapshot.
+/// Checks that `snapshot` is still the same file as the staged snapshot. Another backup may have been
+/// staged while the supervisor was down, and its changes belong to another snapshot.
 fn check_still_staged(volume: &VolumeFiles, snapshot: &Path) -> Result<(), BuildError> {
     let inode = |path: &Path| path.metadata().map(|metadata| metadata.ino()).ok();
     if inode(snapshot) == inode(&volume.staging().snapshot()) {
@@ -72,7 +74,8 @@ fn check_still_staged(volume: &VolumeFiles, snapshot: &Path) -> Result<(), Build
     }
 }
 
-/// The revision was raised first, so each change gets a revision that no client has seen.
+/// Writes the staged changes, if there are any, to the private etcd. Its revision was raised first, so
+/// each change gets a revision that no client has seen.
 async fn apply_changes(volume: &VolumeFiles, client: &MemberClient) -> Result<(), BuildError> {
     let path = volume.staging().changes();
     let mut file = match File::open(&path) {

@@ -25,7 +25,8 @@ use crate::cluster::REQUEST_TIMEOUT;
 use crate::member::Member;
 use crate::volume::{LOG_SEGMENT_BYTES, MIB, MIN_FREE_BYTES, VolumeError, VolumeFiles};
 
-/// A transaction ends with the change that exceeds this size. It equals etcd's batch for a peer.
+/// A transaction ends with the change that exceeds this size. etcd sends its log to a peer in batches
+/// of the same size.
 pub(super) const TRANSACTION_BYTES: usize = 1024 * 1024;
 /// The space that a restore leaves to the running etcd.
 pub(super) const RESERVED_BYTES: u64 = MIN_FREE_BYTES + LOG_SEGMENT_BYTES;
@@ -103,6 +104,7 @@ pub(super) struct Builder<'a> {
     recovery: &'a Recovery,
     source: Source,
     etcd: PrivateEtcd,
+    /// The revision at which the new cluster starts. `None` if no revisions are skipped.
     first_revision: Option<i64>,
 }
 
@@ -116,9 +118,12 @@ impl<'a> Builder<'a> {
         let Input { source, database, directory, token, revision, highest_revision, bump_revision } = input;
 
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let known = revision.max(highest_revision);
-        let first = if bump_revision > 0 {
-            Some(first_revision(known, bump_revision, now).ok_or(BuildError::RevisionTooHigh(known))?)
+        let highest_known = revision.max(highest_revision);
+        let new_revision = if bump_revision > 0 {
+            Some(
+                first_revision(highest_known, bump_revision, now)
+                    .ok_or(BuildError::RevisionTooHigh(highest_known))?,
+            )
         } else {
             None
         };
@@ -127,19 +132,20 @@ impl<'a> Builder<'a> {
             name: &member.name,
             peer_url: &member.desired.me().peer_url,
             token,
-            bump_revision: first.map_or(0, |first| first.abs_diff(revision)),
+            bump_revision: new_revision.map_or(0, |new| new.abs_diff(revision)),
         };
         let has_checksum = source != Source::OwnData;
         timed("run etcdutl", recovery.etcdutl.restore(&database, has_checksum, &directory, &cluster)).await?;
 
-        // Any other recovery needs the file again if the supervisor restarts.
+        // Only a restore in place can free this space now. Any other recovery needs the file again if
+        // the supervisor restarts.
         if source == Source::InPlace {
             member.volume.blocking(move |_| Ok(base_fs::remove_file(&database)?)).await?;
         }
 
         let start = Box::pin(PrivateEtcd::start(member, &recovery.context, directory));
         let etcd = timed("start a private etcd", start).await?;
-        Ok(Self { member, recovery, source, etcd, first_revision: first })
+        Ok(Self { member, recovery, source, etcd, first_revision: new_revision })
     }
 
     /// A client of the private etcd.
@@ -160,14 +166,15 @@ impl<'a> Builder<'a> {
     async fn check_and_update(&self) -> Result<(), BuildError> {
         let client = self.client();
 
-        // A CORRUPT alarm in the data rejects all writes. Only the operator may clear it for good.
+        // A CORRUPT alarm in the data would reject the writes below, so it is lifted until they are
+        // done. Only the operator may clear it for good.
         let corrupt = Box::pin(client.alarms(REQUEST_TIMEOUT)).await?.corrupt;
         for member in &corrupt {
             Box::pin(client.set_corrupt_alarm(*member, false)).await?;
         }
 
         let context = &self.recovery.context;
-        // Only a snapshot is rejected if the settings cannot be read.
+        // An error in reading the settings surfaces in `check_objects`, so it rejects only a snapshot.
         let settings = Box::pin(api_server_settings(context)).await;
         let configured = match &settings {
             Ok(Some(ExpectedSnapshot { etcd_prefix: Some(prefix), .. })) => KeySpace::new(prefix),
@@ -181,6 +188,7 @@ impl<'a> Builder<'a> {
             Box::pin(async move { inspect(context, settings?.as_ref(), found.as_ref(), client).await });
         let quota = self.member.quota.get();
         match self.source {
+            // Checked last, and never rejected.
             Source::OwnData => {}
             // The API is down, so the data is defragmented only if etcd would reject writes.
             Source::Snapshot => {
@@ -231,6 +239,7 @@ impl<'a> Builder<'a> {
             status = client.status(REQUEST_TIMEOUT).await?;
         }
 
+        // With nothing else filled in, `check` compares only the size with the quota.
         let mut inventory = Inventory::default();
         inventory.database_bytes = status.database_bytes;
         Ok(check(&inventory, &Expected { quota: Some(quota), ..Expected::default() })?)

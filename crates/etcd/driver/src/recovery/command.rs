@@ -16,10 +16,10 @@ use super::files::{Request, Response, Stage};
 use crate::record::random_identifier;
 use crate::volume::{DATABASE, VolumeError, VolumeFiles};
 
-/// The supervisor polls every second and queries the members within seconds, but it may have to
-/// read its own database first.
+/// Timeout for the first response, to which a large database adds. The supervisor polls every second
+/// and queries the members within seconds, but it may have to read its own database first.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Both timeouts grow with the size of the database.
+/// Timeout for the recovery itself, to which a large database adds.
 const WORK_TIMEOUT: Duration = Duration::from_secs(1200);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The request was rejected, or the recovery failed.
@@ -115,6 +115,7 @@ impl RecoverCommand {
             bump_revision: self.bump_revision,
             confirmed: self.confirmed,
             staged: false,
+            // Only a staged backup brings a highest revision of its own.
             highest_revision: 0,
         };
         files.write_recovery_request(&request)?;
@@ -160,7 +161,7 @@ impl RecoverCommand {
         Ok(0)
     }
 
-    /// A running supervisor holds the lock of its volume.
+    /// Checks that a supervisor runs on the volume. If so, it holds the lock.
     fn check_supervisor_runs(&self, files: &VolumeFiles) -> Result<(), CommandError> {
         let path = || self.data_directory.clone();
         let lock = files.lock_file();
@@ -180,6 +181,7 @@ impl RecoverCommand {
 struct Cleanup<'a> {
     files: &'a VolumeFiles,
     nonce: &'a str,
+    /// Cleared once a response shows that the supervisor has accepted the request.
     armed: bool,
 }
 

@@ -27,6 +27,7 @@ pub(super) async fn update_credentials(
     let mut update = CredentialUpdate::new(keys.clone(), admin_group, has_rotated);
 
     for prefix in update.prefixes() {
+        // The highest character ends the range of the keys with this prefix.
         let mut pages = client.pages(&prefix, &format!("{prefix}{}", char::MAX));
         while let Some(page) = Box::pin(pages.next()).await? {
             let mut deletions = Vec::new();

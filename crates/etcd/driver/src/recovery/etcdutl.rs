@@ -18,14 +18,15 @@ const SYNC_INTERVAL: Duration = Duration::from_millis(50);
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for a small database. [`time_for_size`] extends it.
 const WORK_TIMEOUT: Duration = Duration::from_secs(600);
-/// A restore copies the file, hashes it and reads every key. On a slow network disk, each of these
-/// passes manages 5 MiB/s.
+/// The lowest expected speed of a restore, which makes three passes: it copies the file, hashes it and
+/// reads every key. On a slow network disk, each pass manages 5 MiB/s.
 const SLOWEST_BYTES_PER_SECOND: u64 = 1536 * 1024;
 
 /// The time that one run of etcdutl may need because of the size of `database`.
 pub(crate) async fn time_for_size(database: &Path) -> Duration {
     let path = database.to_owned();
-    // A hung disk must not block the health endpoints. etcdutl reports an unreadable file.
+    // A separate thread keeps a hung disk from blocking the health endpoints. An unreadable file
+    // counts as empty here, because etcdutl reports the error.
     let bytes = tokio::task::spawn_blocking(move || path.metadata().map_or(0, |it| it.len())).await;
     Duration::from_secs(bytes.unwrap_or(0) / SLOWEST_BYTES_PER_SECOND)
 }
@@ -51,6 +52,7 @@ pub(crate) struct NewCluster<'a> {
     pub(crate) name: &'a str,
     pub(crate) peer_url: &'a str,
     pub(crate) token: &'a str,
+    /// How many revisions to skip. With 0, the revision stays as it is.
     pub(crate) bump_revision: u64,
 }
 
@@ -181,6 +183,7 @@ fn restore_arguments(
 /// while etcdutl copies and hashes the file.
 fn sync_until(copy: &Path, exited: &Receiver<()>) -> io::Result<()> {
     while exited.recv_timeout(SYNC_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        // etcdutl may not have created the file yet.
         if let Ok(file) = File::open(copy) {
             file.sync_data()?;
         }

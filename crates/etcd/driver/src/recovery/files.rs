@@ -23,13 +23,14 @@ pub(crate) struct Request {
     /// Identifies this recovery.
     pub(crate) nonce: String,
     pub(crate) options: RecoveryRequest,
+    /// How far the new cluster starts above the highest known revision, at least.
     pub(crate) bump_revision: u64,
     /// `false` requests only the report.
     pub(crate) confirmed: bool,
     /// Whether the snapshot is that of a staged restore, whose changes must be applied too.
     #[serde(default)]
     pub(crate) staged: bool,
-    /// The highest revision in the backup store, or 0.
+    /// The highest revision in the backup store, or 0 if none is known.
     #[serde(default)]
     pub(crate) highest_revision: i64,
 }
@@ -92,6 +93,7 @@ pub(crate) struct AcceptedRequest {
     pub(crate) snapshot: Option<SnapshotContent>,
 }
 
+/// A [`Position`] in the format of the checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct StoredPosition {
@@ -196,7 +198,8 @@ impl VolumeFiles {
         if self.recovery_checkpoint()?.is_some() { Ok(()) } else { self.remove_recovery_snapshots() }
     }
 
-    /// The name of a file that is still being written starts with a dot.
+    /// Removes the files whose names start with `prefix`. That includes unfinished files, whose names
+    /// have a dot in front.
     fn remove_copies(&self, prefix: &str) -> Result<(), VolumeError> {
         remove_files(&self.root, |name| name.trim_start_matches('.').starts_with(prefix))
     }
@@ -215,7 +218,7 @@ impl VolumeFiles {
         self.data().join(DATABASE)
     }
 
-    /// The modification time of the database file.
+    /// The modification time of the database file, or `None` if the file is missing or unreadable.
     pub(crate) fn database_written(&self) -> Option<SystemTime> {
         self.database().metadata().ok()?.modified().ok()
     }

@@ -31,8 +31,11 @@ pub(super) async fn check_import(
     keys: &KeySpace,
     client: &MemberClient,
 ) -> Result<(), ImportError> {
+    // Only an import has values to compare with the snapshot's settings.
     let Some(values) = &member.config.restore.expect.values else { return Ok(()) };
-    // Once a cluster has run, its own snapshots may have older CAs and settings.
+
+    // A cluster record shows that the import is over. A snapshot is then one of this control plane,
+    // and may have older CAs and settings.
     if read_record(member).await.is_ok() {
         return Ok(());
     }

@@ -40,8 +40,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// The time to stop etcd and to rename its data directory.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// All keys that begin with a slash, so that any `--etcd-prefix` is covered.
-const OBJECTS: (&str, &str) = ("/", "0");
+/// The start of the range of all keys that begin with a slash, which covers any `--etcd-prefix`.
+const OBJECTS_START: &str = "/";
+/// The exclusive end of that range. It is the character after the slash.
+const OBJECTS_END: &str = "0";
 
 #[derive(Debug, thiserror::Error)]
 enum SessionError {
@@ -101,6 +103,8 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
+    /// Serves one restore: reports the state, receives the snapshot, builds the new data, and
+    /// commits. An empty response tells the command that its last request has succeeded.
     async fn run(&self, channel: &mut Channel) -> Result<(), SessionError> {
         let member = self.member;
         let record = member.record.read().await?;
@@ -115,6 +119,7 @@ impl Session<'_> {
         tracing::info!(bytes = transfer.snapshot_bytes, "preparing a restore in place");
         self.receive_snapshot(channel, &transfer, may_reclaim).await?;
 
+        // The new cluster must start above every revision that a client may have seen.
         let current = Box::pin(self.serving_client()).await;
         let recorded_revision = record.and_then(|record| record.first_revision).unwrap_or(0);
         let mut highest_revision = transfer.summary.highest_revision.max(recorded_revision);
@@ -141,6 +146,8 @@ impl Session<'_> {
 
         let (Request::Commit { id, may_serve }, _) = channel.receive().await? else { return unexpected() };
         let deadline = Instant::now() + COMMIT_TIMEOUT;
+        // The command found etcd down, and has not stored its last writes in the backup. If etcd
+        // serves after all, the switch could lose writes.
         if !may_serve && Box::pin(self.serving_client()).await.is_some() {
             return Err(SessionError::Changed);
         }
@@ -156,6 +163,8 @@ impl Session<'_> {
         Ok(channel.send((), &[]).await?)
     }
 
+    /// Describes this member for the command, once it knows its peers and has caught up with
+    /// `record`.
     async fn state(&self, record: Option<&ClusterRecord>) -> Result<MemberState, SessionError> {
         let member = self.member;
         while member.desired.known().is_empty() {
@@ -173,22 +182,24 @@ impl Session<'_> {
         })
     }
 
-    /// Waits until this member has given up the data of any cluster that `record` has abandoned. Without
-    /// this, it would notice a switch only after a minute. Returns whether the member has data.
+    /// Waits until this member has given up the data of any cluster that `record` has abandoned, and no
+    /// recovery runs. On its own, the member would notice a changed record only after a minute.
+    /// Returns whether the member has data.
     async fn follow_record(&self, record: Option<&ClusterRecord>) -> Result<bool, SessionError> {
         let files = &self.member.volume;
         loop {
-            // The process is noted before the volume is read, so it is never one that has the new data.
+            // Take the process before reading the volume. In the other order, a process that has just
+            // started on the new data could be stopped because of the old data.
             let running = self.running_child();
             let is_recovering = files.blocking(VolumeFiles::recovery_checkpoint).await?.is_some();
             let volume = files.blocking(VolumeFiles::read).await?;
             let has_data = volume.data == Data::Present;
+            let has_abandoned_data = has_data
+                && record.zip(volume.identity.as_ref()).is_some_and(|(record, identity)| {
+                    record.abandoned.contains(&identity.cluster.to_string())
+                });
 
-            if has_data
-                && let Some(record) = record
-                && let Some(identity) = &volume.identity
-                && record.abandoned.contains(&identity.cluster.to_string())
-            {
+            if has_abandoned_data {
                 if let Some(child) = running {
                     child.abandon();
                 }
@@ -205,6 +216,7 @@ impl Session<'_> {
         if is_running { Some(Rc::clone(&self.child.borrow())) } else { None }
     }
 
+    /// Returns a client for this member if it serves, or else for any peer that does.
     async fn serving_client(&self) -> Option<MemberClient> {
         if let Ok(own) = self.member.etcd.grpc().await
             && own.read_linearizable(REQUEST_TIMEOUT).await.is_ok()
@@ -214,7 +226,8 @@ impl Session<'_> {
         self.member.peers.serving_client().await
     }
 
-    /// Writes the snapshot to the volume. Leaves the last request without a response.
+    /// Writes the snapshot to the volume. The caller responds to the last request, once etcd runs on
+    /// the snapshot.
     async fn receive_snapshot(
         &self,
         channel: &mut Channel,
@@ -237,6 +250,7 @@ impl Session<'_> {
         loop {
             channel.send((), &[]).await?;
             let (Request::Snapshot, data) = channel.receive().await? else { return unexpected() };
+            // Empty data ends the snapshot. The rest of the needed space must still be free.
             if data.is_empty() {
                 return self.check_space(needed - transfer.snapshot_bytes).await;
             }
@@ -246,6 +260,8 @@ impl Session<'_> {
         }
     }
 
+    /// Fails unless `bytes` and the reserve are free. A volume that does not report its space
+    /// passes.
     async fn check_space(&self, bytes: u64) -> Result<(), SessionError> {
         let needed = bytes + RESERVED_BYTES;
         match self.member.volume.blocking(|volume| Ok(volume.free_bytes())).await? {
@@ -281,6 +297,7 @@ impl Session<'_> {
         }
     }
 
+    /// Writes one chunk of encoded `changes` to the restored data.
     async fn apply(
         &self,
         restored: &MemberClient,
@@ -346,13 +363,14 @@ fn unexpected() -> Result<(), SessionError> {
 /// The command writes only to keys that it has received, so a chunk that was read ahead stays valid.
 struct ObjectReader {
     pages: ChangeReader,
-    /// An error waits for the next request too, because the command reads only responses.
+    /// The next chunk, or the error in reading it. The error is kept until the next request, because
+    /// the command listens only for responses to its requests.
     read_ahead: Option<Result<Vec<u8>, EtcdError>>,
 }
 
 impl ObjectReader {
     fn new(client: &MemberClient) -> Self {
-        Self { pages: client.pages(OBJECTS.0, OBJECTS.1), read_ahead: None }
+        Self { pages: client.pages(OBJECTS_START, OBJECTS_END), read_ahead: None }
     }
 
     /// Responds to one request. An empty chunk marks the end.
@@ -397,6 +415,7 @@ impl VolumeFiles {
         file.and_then(|mut file| file.write_all(data)).map_err(io_error("write", &path))
     }
 
+    /// Moves the restored data to where the steps of a recovery expect the new data directory.
     fn use_restored_data(&self) -> Result<(), VolumeError> {
         self.remove_built()?;
         std::fs::rename(self.restored_data(), self.built()).map_err(io_error("rename", &self.restored_data()))

@@ -25,8 +25,8 @@ pub(super) enum InspectError {
 
 /// Returns the settings of the API servers, or `None` if no API server is known to use this etcd.
 ///
-/// A control plane that awaits a restore has them in its values. Any other has them only in the settings
-/// record, so that a change of the API servers does not replace etcd's Pods.
+/// A control plane that awaits a restore has them in `restore.expect`. Any other has them only in the
+/// settings record, so that a change of the API servers does not replace etcd's Pods.
 pub(super) async fn api_server_settings(context: &Context) -> Result<Option<ExpectedSnapshot>, InspectError> {
     let config = &context.config;
     let record: Option<SettingsRecord> = context.management.store(config.state.settings_record.as_ref())?;
@@ -51,20 +51,23 @@ pub(super) async fn api_server_settings(context: &Context) -> Result<Option<Expe
         }
     };
 
-    // A tenant can replace the default ServiceCIDR, so it counts only if the record has no verified
-    // subnet. The values must match the record, and could not match both
-    // (`docs/design/settings.md#changes`).
+    // The data's subnet is read from its default ServiceCIDR, which a tenant can replace. The
+    // configured subnet must already equal a verified one in the record. If it also had to equal a
+    // replaced ServiceCIDR, no value would pass both checks. The data's subnet is therefore not
+    // checked in that case (`docs/design/backup.md#data-checks`).
     if has_verified_subnet {
         settings.service_subnet = None;
     }
     Ok(Some(settings))
 }
 
-/// Reads the objects and checks them. `found` is the key space in which the data has its namespaces.
-/// This process has no encryption key, so it compares keys by name.
+/// Reads a sample of the objects, and rejects data that the API servers could not use.
+///
+/// `api_servers` is the result of [`api_server_settings`]. `found` is the key space in which the data
+/// has its namespaces, if it has any. This process has no encryption key, so it compares keys by name.
 pub(super) async fn inspect(
     context: &Context,
-    settings: Option<&ExpectedSnapshot>,
+    api_servers: Option<&ExpectedSnapshot>,
     found: Option<&KeySpace>,
     client: &MemberClient,
 ) -> Result<(), InspectError> {
@@ -76,35 +79,41 @@ pub(super) async fn inspect(
         Some(published.encryption_keys.as_slice())
     };
 
-    let given = settings.unwrap_or(&context.config.restore.expect);
+    // Before any API server has recorded its settings, the configuration may still name the prefix.
+    let are_api_servers_known = api_servers.is_some();
+    let settings = api_servers.unwrap_or(&context.config.restore.expect);
+    let kms = match &settings.kms_name {
+        Some(name) => KmsPlugin::Named(name),
+        None if are_api_servers_known => KmsPlugin::Absent,
+        None => KmsPlugin::Unknown,
+    };
     let expected = Expected {
-        // Nodes trust restored keys, even if the operator has removed the restore values since.
-        is_kubernetes: given.etcd_prefix.is_some() || published.restored,
+        // Nodes trust a control plane with restored keys, so its data must be that of a cluster,
+        // even if the operator has removed the restore values since.
+        is_kubernetes: settings.etcd_prefix.is_some() || published.restored,
         secretbox,
-        kms: match &given.kms_name {
-            Some(name) => KmsPlugin::Named(name),
-            None if settings.is_some() => KmsPlugin::Absent,
-            None => KmsPlugin::Unknown,
-        },
-        kms_resources: given.kms_resources.clone(),
-        service_subnet: given.service_subnet,
+        kms,
+        kms_resources: settings.kms_resources.clone(),
+        service_subnet: settings.service_subnet,
         ..Expected::default()
     };
 
-    let keys = match &given.etcd_prefix {
+    let keys = match &settings.etcd_prefix {
         Some(prefix) => KeySpace::new(prefix),
         // The drill of a backup without a settings record accepts any prefix.
         None if context.config.restore.required => found.cloned().unwrap_or_default(),
         None => KeySpace::default(),
     };
     let mut inventory = Inventory::new(keys);
-    // The scan covers only the configured prefix, so the inventory would miss the actual one.
+
+    // The scan covers only the expected prefix. If the data has another one, add the key of its
+    // `default` namespace, so that `check` objects with `OtherPrefix` instead of `NoNamespaces`.
     if let Some(other) = found
         && other != inventory.keys()
     {
         inventory.add(other.default_namespace().as_bytes(), &[]);
     }
 
-    client.sample_objects(&mut inventory, given.kms_resources.as_deref().unwrap_or_default()).await?;
+    client.sample_objects(&mut inventory, settings.kms_resources.as_deref().unwrap_or_default()).await?;
     Ok(check(&inventory, &expected)?)
 }

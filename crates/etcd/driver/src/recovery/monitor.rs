@@ -23,7 +23,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// as complete after this time, once the file has not changed for [`REPLAY_IDLE`].
 const MIN_REPLAY_TIME: Duration = Duration::from_secs(4);
 const REPLAY_IDLE: Duration = Duration::from_secs(3);
-/// How long to wait for a missing database. One that keeps changing gets as long as a start.
+/// The replay counts as complete if there is still no database file after this time. For a file
+/// that keeps changing, the limit is [`STARTUP_TIMEOUT`].
 const NO_DATABASE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Restart requests are repeated, because they are ignored while another restart is in progress.
 const RESTART_REQUEST_INTERVAL: Duration = Duration::from_secs(5);
@@ -66,16 +67,26 @@ struct Monitor<'a> {
     child: &'a Child,
     recovery: &'a Recovery,
     started: Instant,
+    /// When etcd was last seen loading its database, which it does before the replay.
     replay_started: Instant,
     /// etcd's CPU time in the previous round.
     cpu_time: Option<Duration>,
+    /// Whether the last response on the volume was read to initialize `installed`.
     response_read: bool,
     /// The nonce of a recovery that is waiting for this process to serve.
     installed: Option<String>,
     restart_requested: Option<Instant>,
+    /// When the cluster record was last read.
     record_read: Instant,
-    /// The database's modification time, and when that value was first observed.
-    database_change: Option<(SystemTime, Instant)>,
+    database_change: Option<DatabaseChange>,
+}
+
+/// The last change of the database file.
+#[derive(Clone, Copy)]
+struct DatabaseChange {
+    modified: SystemTime,
+    /// When this modification time was first observed.
+    noticed: Instant,
 }
 
 impl Monitor<'_> {
@@ -84,6 +95,7 @@ impl Monitor<'_> {
         self.child.serves() && self.response_read && self.installed.is_none() && !self.child.abandoned.get()
     }
 
+    /// Handles a pending request, and asks for a restart if a recovery needs etcd to stop.
     async fn round(&mut self) -> Result<(), StepError> {
         let _exclusive = self.recovery.steps.lock().await;
         self.report_completion().await?;
@@ -155,11 +167,11 @@ impl Monitor<'_> {
         else {
             return Ok(self.replay_started.elapsed() >= NO_DATABASE_TIMEOUT);
         };
-        if self.database_change.is_none_or(|(before, _)| before != modified) {
-            self.database_change = Some((modified, Instant::now()));
+        if self.database_change.is_none_or(|change| change.modified != modified) {
+            self.database_change = Some(DatabaseChange { modified, noticed: Instant::now() });
         }
 
-        let idle = self.database_change.is_some_and(|(_, since)| since.elapsed() >= REPLAY_IDLE);
+        let idle = self.database_change.is_some_and(|change| change.noticed.elapsed() >= REPLAY_IDLE);
         Ok(idle && self.replay_started.elapsed() >= MIN_REPLAY_TIME)
     }
 
@@ -175,7 +187,8 @@ impl Monitor<'_> {
             && self.member.etcd.stored_member_list().await.is_none()
     }
 
-    /// Reads the record while the member does not serve. Otherwise, the membership task reads it.
+    /// Marks the cluster as abandoned if the record says so. A failed read is repeated in a later round.
+    /// This is skipped while the member serves, because the membership task then reads the record.
     async fn check_abandoned(&mut self) {
         let member = self.member;
         if self.child.serves() || self.record_read.elapsed() < member.record.poll_interval() {

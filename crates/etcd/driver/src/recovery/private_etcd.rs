@@ -70,6 +70,8 @@ impl PrivateEtcd {
         context: &Context,
         data_directory: PathBuf,
     ) -> Result<Self, PrivateEtcdError> {
+        // The client needs to know the port, so the kernel picks one here. It is released for etcd
+        // at once.
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let free = TcpListener::bind(any_port).and_then(|listener| listener.local_addr());
         let url = listen_url(free.map_err(PrivateEtcdError::Port)?);
@@ -110,8 +112,8 @@ impl PrivateEtcd {
             return Err(PrivateEtcdError::Denied);
         }
 
-        // A snapshot carries the alarm, which would reject all changes. etcd raises it again if the
-        // database is still above its quota.
+        // Clear any NOSPACE alarm in the snapshot, because it would reject all changes. etcd raises it
+        // again if the database is still above its quota.
         for alarmed in client.alarms(REQUEST_TIMEOUT).await?.no_space {
             client.set_no_space_alarm(alarmed, false).await?;
         }

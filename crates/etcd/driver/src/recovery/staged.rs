@@ -25,7 +25,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_SUMMARY_BYTES: u64 = 16 * 1024;
 const MAX_GENERATIONS_BYTES: u64 = 64 * 1024;
 
-/// Requests a recovery from the staged snapshot. Returns why the member must wait instead.
+/// Requests a recovery from the staged snapshot, and returns `None`. If there is no snapshot yet, or
+/// an attempt has just failed, returns why the member must wait instead.
 pub(crate) async fn restore_staged(
     member: &Member,
     recovery: &Recovery,
@@ -69,7 +70,8 @@ pub(crate) async fn restore_staged(
 
     let submit = move |volume: &VolumeFiles| {
         volume.remove_recovery_snapshots()?;
-        // An aborted recovery deletes its snapshot, so it gets a second name for the file.
+        // An aborted recovery deletes its snapshot. With a hard link, the staged file survives for the
+        // next attempt.
         let link = volume.recovery_snapshot(&request.nonce);
         std::fs::hard_link(volume.staging().snapshot(), &link).map_err(io_error("create", &link))?;
         volume.write_recovery_request(&request)
@@ -96,7 +98,8 @@ fn bootstrap_objection(published: &Path) -> Option<String> {
     Some(objection.to_owned())
 }
 
-/// Reads the generations that are published with the trust bundles. A missing file counts as empty.
+/// Reads the generations that are published with the trust bundles. A missing or unreadable file
+/// counts as empty.
 pub(super) fn published_generations(published: &Path) -> PublishedGenerations {
     let content = base_fs::read_limited(&published.join(files::GENERATIONS), MAX_GENERATIONS_BYTES);
     PublishedGenerations::parse(&content.unwrap_or_default())
@@ -124,7 +127,8 @@ impl VolumeFiles {
     }
 
     pub(super) fn remove_staging(&self) -> Result<(), VolumeError> {
-        // Freeing a file can take a second per GiB. That happens when it is closed, while etcd starts.
+        // Freeing a file's blocks can take a second per GiB, and happens only when it is closed. The
+        // snapshot is therefore held open, and closed by another thread while etcd starts.
         let snapshot = std::fs::File::open(self.staging().snapshot());
         remove_directory(self.staging().directory())?;
         let _closed_here_on_failure = std::thread::Builder::new().spawn(move || drop(snapshot));

@@ -45,7 +45,8 @@ impl Recovery {
         }
     }
 
-    /// Keeps the certificate authority from replacing etcd's Pods (`docs/design/etcd.md#rollback`).
+    /// Reports work on a recovery until the result is dropped. The certificate authority does not
+    /// replace etcd's Pods meanwhile (`docs/design/etcd.md#rollback`).
     pub(super) fn activity(&self) -> Activity<'_> {
         self.set_activities(self.activities.get() + 1);
         Activity(self)

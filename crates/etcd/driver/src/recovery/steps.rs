@@ -45,6 +45,7 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
     }
 
     match step {
+        // The planner asks for this only without a verdict, so it does not occur here.
         RecoveryStep::Validate => return Ok(Advance::Idle),
         RecoveryStep::Wait(reason) => return Ok(Advance::Wait(reason)),
         RecoveryStep::LetEtcdReplay => {
@@ -53,7 +54,8 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
             return Ok(Advance::Idle);
         }
         RecoveryStep::Build => return Box::pin(build_or_abort(member, recovery, checkpoint)).await,
-        // The next step reads the record, and aborts if another recovery was first.
+        // The result is not needed: the next step reads the record, and aborts if another recovery
+        // was first.
         RecoveryStep::SwitchRecord => _ = switch_record(member, &checkpoint).await?,
         RecoveryStep::MarkSwitched => {
             save_checkpoint(member, Checkpoint { phase: Phase::Switched, ..checkpoint }).await?;
@@ -119,13 +121,15 @@ async fn validate_again(member: &Member, recovery: &Recovery, origin: &Origin) -
                 Verdict::Rejected(describe(&rejections))
             })
         }
-        // The API servers may have started again, and a late switch would drop their writes.
+        // The session that should have switched the record has ended. The API servers may have started
+        // again since, and a late switch would drop their writes.
         Origin::InPlace { .. } => {
             Ok(Verdict::Rejected("the restore was interrupted before the switch".to_owned()))
         }
     }
 }
 
+/// Observes the record and the volume, from which the planner chooses the next step.
 async fn progress(
     member: &Member,
     recovery: &Recovery,
@@ -153,16 +157,18 @@ async fn progress(
 /// another recovery was first.
 pub(super) async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> Result<bool, StepError> {
     let mut volume = member.volume.blocking(VolumeFiles::read).await?;
+    // The record identifies the volume with the new data by its ID, so it needs one.
     if volume.id.is_none() {
         member.volume.blocking(VolumeFiles::write_id).await?;
         volume = member.volume.blocking(VolumeFiles::read).await?;
     }
 
     let old_cluster = volume.identity.map(|identity| identity.cluster.to_string());
-    let (members, survivor) = if checkpoint.source() == RecoverySource::Nothing {
+    let (members, seed) = if checkpoint.source() == RecoverySource::Nothing {
         // Without data, all members bootstrap an empty cluster together.
         (initial_members(&member.desired.known()), None)
     } else {
+        // This member starts alone, and is the seed from which the others get the data.
         let only_me = initial_members(std::slice::from_ref(member.desired.me()));
         (only_me, Some((member.name.as_str(), volume.id.as_deref())))
     };
@@ -171,7 +177,8 @@ pub(super) async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> R
         // If another recovery has changed the record in the meantime, that recovery wins.
         if record.recovery == checkpoint.previous {
             let nonce = checkpoint.nonce();
-            record.apply_recovery(nonce, &checkpoint.token, members.clone(), survivor, old_cluster.clone());
+            record.apply_recovery(nonce, &checkpoint.token, members.clone(), seed, old_cluster.clone());
+            // Keep the highest revision of all recoveries. `None` is lower than any revision.
             record.first_revision = record.first_revision.max(checkpoint.first_revision);
         }
     };

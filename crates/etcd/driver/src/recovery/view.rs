@@ -32,6 +32,7 @@ pub(super) async fn observe(
     let volume = member.volume.blocking(VolumeFiles::read).await?;
     let (local, mut others) = tokio::join!(observe_local_etcd(member), member.peers.for_recovery());
 
+    // `others` has only the desired peers so far, but etcd may count more voters for its quorum.
     let is_surplus = |name: &str| name != member.name && !others.iter().any(|other| other.name == name);
     let earlier = accepted.map(|accepted| accepted.others.as_slice()).unwrap_or_default();
     let surplus = surplus_voters(local.listed, earlier, is_surplus);
@@ -153,7 +154,7 @@ async fn inspect_copy(
     Ok(content.ok())
 }
 
-/// Returns `false` if the copy would leave etcd too little space.
+/// Copies the database. Returns `false` instead if the copy would leave etcd too little space.
 fn copy_database_if_it_fits(volume: &VolumeFiles, destination: &Path) -> Result<bool, VolumeError> {
     let database = volume.database();
     let needed = file_size(&database) + MIN_FREE_BYTES;
@@ -166,7 +167,8 @@ fn copy_database_if_it_fits(volume: &VolumeFiles, destination: &Path) -> Result<
     Ok(true)
 }
 
-/// The contents of the snapshot, or the text for the report if it is unusable.
+/// Verifies the snapshot, and returns its contents. The inner error says for the report why the
+/// snapshot is unusable. The outer error is a failure of the volume.
 async fn inspect_snapshot(
     member: &Member,
     etcdutl: &Etcdutl,
@@ -175,7 +177,8 @@ async fn inspect_snapshot(
     if request.staged
         && let Some(summary) = member.volume.blocking(VolumeFiles::staged_summary).await?
     {
-        // The download was verified, and etcdutl verifies the checksum again.
+        // The download was verified, and etcdutl verifies the checksum again, so the file is not read
+        // here. The counts stay 0, because they appear only in the report.
         let version = Some(summary.etcd_version);
         return Ok(Ok(SnapshotContent { revision: summary.revision, keys: 0, bytes: 0, version }));
     }
@@ -195,7 +198,10 @@ async fn inspect_snapshot(
     Ok(content.map(|content| SnapshotContent { bytes, ..content }).map_err(|error| error_chain(&error)))
 }
 
-/// etcdutl restores a snapshot of any version, and etcd then exits at every start.
+/// Describes the mismatch if this member's etcd cannot read a snapshot of the version `snapshot`. If
+/// either version is unknown, the snapshot passes.
+///
+/// etcdutl does not check this. It would restore the snapshot, and etcd would exit at every start.
 pub(super) fn version_mismatch(member: &Member, snapshot: &str) -> Option<String> {
     let own = member.version.get()?;
     let written_by = Release::parse(snapshot).ok()?;
@@ -215,7 +221,7 @@ async fn space_shortage(member: &Member, request: &Request) -> Result<Option<Str
     Ok(member.volume.blocking(move |volume| Ok(describe_shortage(volume, &source))).await?)
 }
 
-/// The blocking part of [`space_shortage`].
+/// The blocking part of [`space_shortage`]. A volume that does not report its free space passes.
 fn describe_shortage(volume: &VolumeFiles, source: &Path) -> Option<String> {
     let needed = file_size(source) + WORKING_BYTES;
     // The output of an interrupted attempt is removed before the next one.

@@ -8,8 +8,8 @@ use net::management_api::PodExt as _;
 
 use crate::remedy::replace_volume;
 
-/// `pods` are the release's etcd Pods. Reports nothing unless all `members` are ready, because only
-/// then is the remedy safe.
+/// Returns a problem if one node runs more members than etcd can lose. `pods` are the release's etcd
+/// Pods. Reports nothing unless all `members` are ready, because only then is the remedy safe.
 pub(super) fn check(members: &[String], leader: &str, pods: &[Pod]) -> Option<Problem> {
     let serving = pods.iter().filter(|pod| pod.is_in_service());
     let ready: Vec<&Pod> = serving.filter(|pod| members.iter().any(|name| name == name_of(pod))).collect();
@@ -18,15 +18,16 @@ pub(super) fn check(members: &[String], leader: &str, pods: &[Pod]) -> Option<Pr
         return None;
     }
 
-    let count_with = |pod: &Pod| ready.iter().filter(|other| node_of(other) == node_of(pod)).count();
-    let pod = ready.iter().rfind(|pod| count_with(pod) > tolerated && name_of(pod) != leader)?;
+    let members_on_node_of = |pod: &Pod| ready.iter().filter(|other| node_of(other) == node_of(pod)).count();
+    // The remedy moves the last follower on such a node.
+    let pod = ready.iter().rfind(|pod| members_on_node_of(pod) > tolerated && name_of(pod) != leader)?;
     let node = node_of(pod)?;
     let name = name_of(pod);
     let namespace = pod.metadata.namespace.as_deref()?;
 
     let message = format!(
         "{} of {} etcd members run on node {node}, so etcd loses its quorum if that node fails",
-        count_with(pod),
+        members_on_node_of(pod),
         members.len()
     );
     let replace = replace_volume(namespace, name, members);

@@ -39,7 +39,8 @@ impl Obstacle {
         format!("the only member keeps serving with its old settings, because {self}")
     }
 
-    /// Returns the problem to report after the member has `waited` for the Job `job`.
+    /// Returns the problem to report after the member has `waited` for the Job `job`. Within
+    /// [`NORMAL_WAIT`], only a failure is a problem.
     pub(super) fn problem(&self, namespace: &str, job: &str, waited: Duration) -> Option<Problem> {
         let undo = "correct the value, or run `helm rollback` to the last working revision";
         let no_room = "if one etcd Pod fits but two do not, set etcd.preflight=false";
@@ -90,7 +91,8 @@ pub(super) fn check(job: Option<&Job>, pods: &[Pod], cluster: Option<Release>) -
         return Err(Obstacle::Failed(why));
     }
 
-    // A new Pod that stays unready also reveals a wrong value that all components share.
+    // The replacement needs certificates. Requiring all of the authority's Pods also catches a wrong
+    // value that all components share, because the authority's new Pod then stays unready.
     let authorities: Vec<&Pod> = current.into_iter().filter(|pod| is_authority(pod)).collect();
     if authorities.is_empty() || !authorities.iter().all(|pod| pod.is_ready()) {
         return Err(Obstacle::AuthorityNotReady);
@@ -108,7 +110,8 @@ fn has_label(pod: &Pod, key: &str, value: &str) -> bool {
     pod.metadata.labels.as_ref().and_then(|labels| labels.get(key)).is_some_and(|found| found == value)
 }
 
-/// The version of the binary, which can differ from the image's tag and from `etcd.version`.
+/// The version of etcd's binary, from the termination message of the preflight Pod. It can differ
+/// from the image's tag and from `etcd.version`.
 fn reported_version(pod: &Pod) -> Option<Release> {
     let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
     let mut exits = containers.iter().filter_map(|it| terminated(it.state.as_ref()));

@@ -34,6 +34,7 @@ impl CrashHistory {
         Self { count: self.count.saturating_add(1), last: now, last_exit, ..self }
     }
 
+    /// Restarts the count, and remembers if the quarantined data was `corrupt`.
     pub(crate) fn after_quarantine(self, corrupt: bool) -> Self {
         Self { count: 0, data_was_quarantined: self.data_was_quarantined || corrupt, ..self }
     }

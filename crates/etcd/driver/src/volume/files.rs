@@ -26,7 +26,7 @@ pub(crate) const LOG_SEGMENT_BYTES: u64 = 62 * MIB;
 /// log. On ext4, an allocation that fails keeps all the space that was left.
 pub(crate) const WORKING_BYTES: u64 = MIN_FREE_BYTES + 2 * LOG_SEGMENT_BYTES;
 pub(crate) const MIB: u64 = 1024 * 1024;
-const SMALL_FILE: u64 = 16 * 1024;
+const MAX_SMALL_FILE_BYTES: u64 = 16 * 1024;
 
 /// etcd's database file, relative to a data directory.
 pub(crate) const DATABASE: &str = "member/snap/db";
@@ -149,7 +149,8 @@ impl VolumeFiles {
     ///
     /// etcd lists them every 30 s and exits if they are missing (`purgeFile`). With them, it keeps
     /// running on its open files until it starts the next log segment. The volume ID is removed
-    /// first, or the next start would mistake them for those of a member that never joined.
+    /// first, or the next start would mistake the empty directories for those of a member that never
+    /// joined.
     pub(crate) fn recreate_directories(&self) -> Result<(), VolumeError> {
         self.remove_file(VOLUME_ID)?;
         create_private_directory(&self.data().join(SNAPSHOTS))?;
@@ -197,7 +198,8 @@ impl VolumeFiles {
         remove_files(&self.data().join(SNAPSHOTS), is_partial)
     }
 
-    /// The cluster version when this data last served. `None` if the volume has no data.
+    /// The cluster version when this data last served. `None` if the volume has no data, or no valid
+    /// version is stored.
     pub(crate) fn cluster_version(&self) -> Result<Option<Release>, VolumeError> {
         if !self.has_data()? {
             return Ok(None);
@@ -247,6 +249,7 @@ impl VolumeFiles {
         Ok(text.map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned()).filter(|id| !id.is_empty()))
     }
 
+    /// Returns `None` if the file is missing, or if one of its IDs is not hexadecimal.
     fn identity(&self) -> Result<Option<Identity>, VolumeError> {
         let Some(file) = self.json::<IdentityFile>(IDENTITY)? else { return Ok(None) };
         let ids = file.cluster_id.parse::<ClusterId>().ok().zip(file.member_id.parse::<MemberId>().ok());
@@ -265,6 +268,7 @@ impl VolumeFiles {
         Ok(if Self::entries(&data)?.is_empty() { Data::Empty } else { Data::Leftovers })
     }
 
+    /// Lists `directory`. A missing directory counts as empty.
     pub(crate) fn entries(directory: &Path) -> Result<Vec<PathBuf>, VolumeError> {
         let failed = io_error("list", directory);
         match std::fs::read_dir(directory) {
@@ -282,11 +286,13 @@ impl VolumeFiles {
     pub(crate) fn space_shortage(&self, copy: u64) -> Result<Option<String>, VolumeError> {
         let received = self.data().join(DATABASE).metadata().map_or(0, |file| file.len());
         let missing = copy.saturating_sub(received);
-        let working_bytes = match (self.has_data()?, missing) {
-            (true, 0) => MIN_FREE_BYTES,
+        let working_bytes = if !self.has_data()? {
+            WORKING_BYTES
+        } else if missing > 0 {
             // The current segment of the log already exists.
-            (true, _) => WORKING_BYTES - LOG_SEGMENT_BYTES,
-            (false, _) => WORKING_BYTES,
+            WORKING_BYTES - LOG_SEGMENT_BYTES
+        } else {
+            MIN_FREE_BYTES
         };
         let needed = missing.saturating_add(working_bytes);
 
@@ -324,8 +330,10 @@ impl VolumeFiles {
     /// exists.
     pub(crate) fn defrag_file_modified(&self) -> Option<Duration> {
         let files = std::fs::read_dir(self.data().join(SNAPSHOTS)).ok()?.flatten();
-        let new = files.filter(|file| file.file_name().to_string_lossy().starts_with(DEFRAG_FILE));
-        new.filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()).max()
+        let temporary = files.filter(|file| file.file_name().to_string_lossy().starts_with(DEFRAG_FILE));
+        temporary
+            .filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok())
+            .max()
     }
 
     /// The size of the database file, or 0 if there is none. bbolt allocates up to 16 MiB more than etcd
@@ -344,11 +352,13 @@ impl VolumeFiles {
         Some(std::os::unix::fs::MetadataExt::ino(&self.data().join(DATABASE).metadata().ok()?))
     }
 
+    /// The free space, or `None` if the file system does not report it.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
         let volume = nix::sys::statvfs::statvfs(&self.root).ok()?;
         Some(volume.blocks_available().saturating_mul(volume.fragment_size()))
     }
 
+    /// Parses the file `name`. Returns `None` if it does not exist.
     pub(crate) fn json<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<Option<T>, VolumeError> {
         let Some(bytes) = self.small_file(name)? else { return Ok(None) };
         let path = self.root.join(name);
@@ -368,7 +378,7 @@ impl VolumeFiles {
     }
 
     fn small_file(&self, name: &str) -> Result<Option<Vec<u8>>, VolumeError> {
-        match read_limited(&self.root.join(name), SMALL_FILE) {
+        match read_limited(&self.root.join(name), MAX_SMALL_FILE_BYTES) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error.into()),

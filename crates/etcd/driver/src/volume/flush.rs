@@ -11,7 +11,8 @@ use super::files::{VolumeError, VolumeFiles, io_error};
 const FLUSH_PROBE: &str = "flush-probe";
 
 impl VolumeFiles {
-    /// A measurement never creates the file, because that would make a deletion of the volume fail.
+    /// Creates the file that [`Self::time_flush`] overwrites. The measurement does not create it,
+    /// because a file that reappears would make a deletion of the volume's contents fail.
     pub(crate) fn create_flush_probe(&self) -> Result<(), VolumeError> {
         let path = self.root.join(FLUSH_PROBE);
         File::options()
@@ -38,6 +39,7 @@ impl VolumeFiles {
 
 /// How long this thread has waited for a CPU so far. Zero if the kernel does not count that.
 fn cpu_wait() -> Duration {
+    // The second field is the time on a run queue, in nanoseconds.
     let fields = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(fields.split(' ').nth(1).and_then(|field| field.parse().ok()).unwrap_or(0))
 }

@@ -14,7 +14,8 @@ const FILE: &str = "interrupted-defragmentation.json";
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct InterruptionFile {
-    /// A manual defragmentation, a rejoin or a restore replaces the database file.
+    /// The record applies only to this database file. A manual defragmentation, a rejoin or a restore
+    /// replaces the file.
     database_inode: Option<u64>,
     memory_limit_bytes: Option<u64>,
     /// The most data that etcd has reported since, so that deleting a quarter of the current data
@@ -45,6 +46,7 @@ impl VolumeFiles {
     /// Whether a recorded interruption forbids defragmenting `used_bytes`. If not, it is forgotten.
     pub(crate) fn check_interruption(&self, used_bytes: u64) -> Result<bool, VolumeError> {
         let Some(file) = self.json::<InterruptionFile>(FILE)? else { return Ok(false) };
+        // The first size that etcd reports after the crash stands for the size at the crash.
         let interruption = Interruption {
             used_bytes: file.used_bytes.unwrap_or(used_bytes),
             memory_limit_bytes: file.memory_limit_bytes,
@@ -54,9 +56,13 @@ impl VolumeFiles {
             && !interruption.allows_retry(used_bytes, container_memory_limit());
         if !applies {
             self.remove_file(FILE)?;
-        } else if file.used_bytes.is_none_or(|recorded| used_bytes > recorded + MIB) {
+            return Ok(false);
+        }
+
+        // Record the largest size, but do not rewrite the file for each small increase.
+        if file.used_bytes.is_none_or(|recorded| used_bytes > recorded + MIB) {
             self.write_json(FILE, &InterruptionFile { used_bytes: Some(used_bytes), ..file })?;
         }
-        Ok(applies)
+        Ok(true)
     }
 }

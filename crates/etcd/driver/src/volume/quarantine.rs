@@ -50,6 +50,7 @@ impl VolumeFiles {
         let mut earlier = self.quarantined()?;
         earlier.retain(|entry| entry != newest && is_from_recovery(entry));
 
+        // `newest` counts toward the limit if it is from a recovery too.
         let kept = if is_from_recovery(newest) { MAX_RECOVERY_COPIES - 1 } else { MAX_RECOVERY_COPIES };
         for entry in earlier.iter().rev().skip(kept) {
             remove(entry)?;
@@ -83,6 +84,8 @@ impl VolumeFiles {
         self.delete_until_free(entries, needed)
     }
 
+    /// Deletes `entries` until `needed` bytes are free. Deletes nothing if the free space is
+    /// unknown.
     fn delete_until_free(&self, mut entries: Vec<PathBuf>, needed: u64) -> Result<(), VolumeError> {
         // Data from recoveries goes last. The sort is stable, so each kind stays oldest first.
         entries.sort_by_key(|entry| is_from_recovery(entry));
@@ -104,13 +107,17 @@ impl VolumeFiles {
             .try_for_each(|entry| remove(entry))
     }
 
-    /// All quarantined directories, oldest first.
+    /// All quarantined directories, oldest first. One without a time in its name counts as the oldest.
     fn quarantined(&self) -> Result<Vec<PathBuf>, VolumeError> {
         let mut entries = Self::entries(&self.root)?;
-        entries.retain(|entry| has_reason(entry, ""));
+        entries.retain(|entry| is_quarantined(entry));
         entries.sort_by_key(|entry| quarantined_at(entry));
         Ok(entries)
     }
+}
+
+fn is_quarantined(entry: &Path) -> bool {
+    entry.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
 }
 
 fn has_reason(entry: &Path, reason: &str) -> bool {

@@ -40,6 +40,7 @@ impl Interruption {
     /// A database that was small for its limit is always retried. Something else killed that etcd, such
     /// as a reboot, and without a defragmentation it would eventually reach its quota.
     pub fn allows_retry(self, used_bytes: u64, memory_limit_bytes: Option<u64>) -> bool {
+        // No limit counts as the highest limit.
         let has_more_memory =
             memory_limit_bytes.unwrap_or(u64::MAX) > self.memory_limit_bytes.unwrap_or(u64::MAX);
         let has_less_data = used_bytes <= self.used_bytes / 4 * 3;
@@ -120,5 +121,6 @@ impl Obstacle {
 /// and builds the pages from those copies. The sum must fit into GOMEMLIMIT, which is 90% of the limit.
 fn needed_memory(heap_bytes: u64, used_bytes: u64) -> u64 {
     let peak = heap_bytes.saturating_add(used_bytes.saturating_mul(2));
+    // Adding a ninth gives the limit of which `peak` is 90%.
     peak.saturating_add(peak / 9 + MEMORY_RESERVE)
 }

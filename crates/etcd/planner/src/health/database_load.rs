@@ -19,18 +19,27 @@ const MAX_IDLE: Duration = Duration::from_secs(4);
 #[derive(Debug, Default)]
 pub(super) struct DatabaseLoad {
     /// The inode of the database when the member last served.
-    served: Option<u64>,
+    served_inode: Option<u64>,
     /// When another inode was first observed.
     replaced_at: Option<Duration>,
-    /// etcd's CPU time, and when that value was first observed.
-    cpu_time: Option<(Duration, Duration)>,
+    last_cpu_use: Option<CpuUse>,
+}
+
+/// The last increase of etcd's CPU time.
+#[derive(Debug, Clone, Copy)]
+struct CpuUse {
+    total: Duration,
+    /// When this total was first observed.
+    noticed: Duration,
 }
 
 impl DatabaseLoad {
+    /// Notes when the database's `inode` first differs from the one with which the member last
+    /// served.
     pub(super) fn observe_file(&mut self, inode: Option<u64>, serves: bool, now: Duration) {
         if serves {
-            *self = Self { served: inode, ..Self::default() };
-        } else if self.served.zip(inode).is_some_and(|(served, inode)| served != inode) {
+            *self = Self { served_inode: inode, ..Self::default() };
+        } else if self.served_inode.zip(inode).is_some_and(|(served, inode)| served != inode) {
             self.replaced_at.get_or_insert(now);
         }
     }
@@ -40,13 +49,13 @@ impl DatabaseLoad {
     pub(super) fn is_active(&mut self, cpu_time: Option<Duration>, now: Duration) -> bool {
         let (Some(replaced_at), Some(cpu_time)) = (self.replaced_at, cpu_time) else { return false };
 
-        let since = match self.cpu_time {
-            Some((known, since)) if known == cpu_time => since,
+        let last_active = match self.last_cpu_use {
+            Some(known) if known.total == cpu_time => known.noticed,
             _ => now,
         };
-        self.cpu_time = Some((cpu_time, since));
+        self.last_cpu_use = Some(CpuUse { total: cpu_time, noticed: last_active });
 
-        now.saturating_sub(since) < MAX_IDLE && now.saturating_sub(replaced_at) < STARTUP_TIMEOUT
+        now.saturating_sub(last_active) < MAX_IDLE && now.saturating_sub(replaced_at) < STARTUP_TIMEOUT
     }
 }
 

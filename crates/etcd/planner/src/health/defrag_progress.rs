@@ -11,24 +11,32 @@ const MAX_IDLE: Duration = Duration::from_secs(10);
 /// Observations of the temporary file. `now` is the time since etcd was started.
 #[derive(Debug, Default)]
 pub(super) struct DefragProgress {
-    /// The file's modification time, and when that value was first observed. Modification times are
-    /// only compared with each other, because a storage server's clock may differ from the node's.
-    last_change: Option<(Duration, Duration)>,
+    last_change: Option<FileChange>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct FileChange {
+    /// The file's modification time. It is only compared with other modification times, because a
+    /// storage server's clock may differ from the node's.
+    modified: Duration,
+    /// When this modification time was first observed.
+    noticed: Duration,
 }
 
 impl DefragProgress {
-    /// `modified` is `None` if the file does not exist. The file disappears shortly before etcd
-    /// responds again, since etcd first reopens it as the database.
+    /// Records the file's modification time, which is `None` if the file does not exist. The last
+    /// change then still counts, because the file disappears shortly before etcd responds again: etcd
+    /// first reopens it as the database.
     pub(super) fn observe(&mut self, modified: Option<Duration>, now: Duration) {
         if let Some(modified) = modified
-            && self.last_change.is_none_or(|(known, _)| known != modified)
+            && self.last_change.is_none_or(|change| change.modified != modified)
         {
-            self.last_change = Some((modified, now));
+            self.last_change = Some(FileChange { modified, noticed: now });
         }
     }
 
     pub(super) fn is_active(&self, now: Duration) -> bool {
-        self.last_change.is_some_and(|(_, observed)| now.saturating_sub(observed) < MAX_IDLE)
+        self.last_change.is_some_and(|change| now.saturating_sub(change.noticed) < MAX_IDLE)
     }
 }
 

@@ -29,17 +29,24 @@ pub enum Probe {
     Flush,
 }
 
+/// A read that has no response yet.
+#[derive(Debug, Clone, Copy)]
+struct OpenRead {
+    probe: Probe,
+    sent: Duration,
+}
+
+/// The reads of one etcd process. All times are on one monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     poll_began: Duration,
-    /// The open read, and when it was sent.
-    open: Option<(Probe, Duration)>,
+    open: Option<OpenRead>,
     next_quorum_read: Duration,
     /// Whether the last read was a quorum read that failed.
     needs_local_read: bool,
     /// When the disk is measured if the open read is still unanswered.
     flush_at: Option<Duration>,
-    /// How long the last successful quorum reads took.
+    /// How long the last successful quorum reads took, the latest first. Unused entries are zero.
     times: [Duration; 8],
     /// The result of the last quorum read that has ended or is overdue.
     quorum: Option<Result<(), String>>,
@@ -49,6 +56,7 @@ pub(super) struct Reads {
 }
 
 impl Reads {
+    /// Starts a poll, and returns the probe to send. That is a quorum read if one is due.
     pub(super) fn begin_poll(&mut self, disk: &DiskMonitor, now: Duration) -> Option<Probe> {
         self.poll_began = now;
         // A starting member is read at each poll, because its first answer ends the start.
@@ -62,30 +70,34 @@ impl Reads {
         self.flush_at = is_fast.then_some(now + FAST_READ);
 
         self.next_quorum_read = now + READ_INTERVAL;
-        self.open = Some((Probe::QuorumRead, now));
+        self.open = Some(OpenRead { probe: Probe::QuorumRead, sent: now });
         Some(Probe::QuorumRead)
     }
 
+    /// Judges the open read by its age, and returns a local read or a flush if one is due.
     pub(super) fn continue_poll(&mut self, disk: &DiskMonitor, now: Duration) -> Option<Probe> {
         let patience = self.patience(disk);
         match self.open {
-            Some((Probe::QuorumRead, sent)) if now >= sent + patience => {
+            Some(OpenRead { probe: Probe::QuorumRead, sent }) if now >= sent + patience => {
                 self.quorum = Some(Err(format!(
                     "it did not serve a linearizable read within {patience:.1?}, which needs a quorum"
                 )));
             }
-            Some((Probe::LocalRead, sent)) if now >= sent + LATE_AFTER => self.local = None,
+            Some(OpenRead { probe: Probe::LocalRead, sent }) if now >= sent + LATE_AFTER => self.local = None,
             _ if self.why_unready().is_none() => self.last_served = Some(now),
             _ => {}
         }
 
         if std::mem::take(&mut self.needs_local_read) {
-            self.open = Some((Probe::LocalRead, now));
+            self.open = Some(OpenRead { probe: Probe::LocalRead, sent: now });
             return Some(Probe::LocalRead);
         }
-        self.flush_at.take_if(|at| now >= *at).map(|_| Probe::Flush)
+
+        let is_flush_due = self.flush_at.take_if(|at| now >= *at).is_some();
+        is_flush_due.then_some(Probe::Flush)
     }
 
+    /// Records the response to the open read.
     pub(super) fn record(&mut self, probe: Probe, result: Result<Duration, String>, now: Duration) {
         self.open = None;
         self.flush_at = None;
@@ -105,6 +117,7 @@ impl Reads {
         self.quorum = Some(result.map(drop));
     }
 
+    /// Until when the poll waits for the open read. `None` if there is nothing left to wait for.
     pub(super) fn wait_until(&self, now: Duration) -> Option<Duration> {
         let until = self.flush_at.unwrap_or(self.poll_began + LATE_AFTER);
         (self.open.is_some() && now < until).then_some(until)
@@ -143,7 +156,8 @@ impl Reads {
         (MARGIN * self.usual_time()).clamp(LATE_AFTER, READ_TIMEOUT)
     }
 
-    /// The second slowest of the recent reads, because an election delays one.
+    /// How long a quorum read usually takes. The slowest of the recent reads is ignored, because an
+    /// election delays one.
     fn usual_time(&self) -> Duration {
         let mut times = self.times;
         times.sort_unstable();

@@ -23,8 +23,11 @@ const ADMIN_ROLE: &str = "cluster-admin";
 pub struct CredentialUpdate {
     keys: KeySpace,
     admin_group: Option<String>,
+    /// Whether a CA was rotated. The restored [`CLIENT_AUTHORITIES`] may then trust a retired one.
     has_rotated_authorities: bool,
+    /// Whether any `ClusterRoleBinding` was seen, which shows that an API server has used the data.
     has_bindings: bool,
+    /// Whether the restored admin binding already names `admin_group`, and no other subject.
     is_admin_bound: bool,
 }
 
@@ -50,7 +53,8 @@ impl CredentialUpdate {
         }
 
         match binding_name(&path) {
-            // Only cluster-bootstrap knows the current users, and it binds them again.
+            // The bindings of scoped kubeconfigs may name revoked users, so all of them are deleted.
+            // cluster-bootstrap knows the current users, and binds them again.
             Some(name) => !name.starts_with(CLIENT_PREFIX),
             None => !(self.has_rotated_authorities && path == CLIENT_AUTHORITIES),
         }
@@ -63,6 +67,7 @@ impl CredentialUpdate {
             return None;
         }
 
+        // Without a certificate authority that issues admin kubeconfigs, there is no group to bind.
         let group = self.admin_group.as_deref()?;
         Some((self.keys.key(CLUSTER_BINDINGS) + ADMINISTRATORS, binding(group, unique).to_string()))
     }

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use super::{OtherMember, Position, RecoveryRequest, RecoverySource, RecoveryView, Rejection};
 use crate::observation::{Data, PeerVolume};
 
+/// What a recovery means for the other members.
 const OTHERS: &str = "\
     - All other members rejoin as learners, one at a time, with an empty data directory.\n\
     - If a lost member returns with data of the old cluster, that data is quarantined on its volume.\n";
@@ -54,10 +55,10 @@ fn local_row(request: &RecoveryRequest, view: &RecoveryView) -> Row {
     let etcd_answers = view.position.is_some_and(|position| position.applied.is_some());
     [
         format!("{} (local)", view.me),
-        yes(request.lost.contains(&view.me)).to_owned(),
+        yes_or_no(request.lost.contains(&view.me)).to_owned(),
         "running".to_owned(),
         etcd_state(view.serves, etcd_answers).to_owned(),
-        yes(view.data == Data::Present).to_owned(),
+        yes_or_no(view.data == Data::Present).to_owned(),
         revision(view.position),
         raft_index(view.position),
     ]
@@ -72,7 +73,7 @@ fn other_row(request: &RecoveryRequest, other: &OtherMember) -> Row {
     };
     [
         other.name.clone(),
-        yes(request.lost.contains(&other.name)).to_owned(),
+        yes_or_no(request.lost.contains(&other.name)).to_owned(),
         supervisor.to_owned(),
         etcd_state(other.serves, other.etcd_answers).to_owned(),
         data.to_owned(),
@@ -98,6 +99,7 @@ fn raft_index(position: Option<Position>) -> String {
     applied.map_or_else(|| UNKNOWN.to_owned(), |index| index.to_string())
 }
 
+/// Returns one line per row, with each column padded to its widest cell.
 fn aligned(rows: &[Row]) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or_default();
     let widths: [usize; 7] = std::array::from_fn(width);
@@ -110,6 +112,7 @@ fn aligned(rows: &[Row]) -> String {
     text
 }
 
+/// Describes what the recovery may lose, and what it does.
 fn effects(request: &RecoveryRequest, view: &RecoveryView) -> String {
     let me = &view.me;
     match request.source {
@@ -146,6 +149,6 @@ fn effects(request: &RecoveryRequest, view: &RecoveryView) -> String {
     }
 }
 
-fn yes(it_is: bool) -> &'static str {
-    if it_is { "yes" } else { "no" }
+fn yes_or_no(value: bool) -> &'static str {
+    if value { "yes" } else { "no" }
 }

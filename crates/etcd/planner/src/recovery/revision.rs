@@ -16,10 +16,12 @@ pub const DEFAULT_BUMP_REVISION: u64 = 1_000_000_000;
 /// restore. The result is therefore also at least the Unix time in microseconds, which no cluster
 /// overtakes. It stays below 2^53, the limit of a JSON number, until the year 2255.
 pub fn first_revision(known: i64, bump: u64, since_epoch: Duration) -> Option<i64> {
+    // A clock that is too far ahead for an `i64` is ignored.
     let clock = i64::try_from(since_epoch.as_micros()).unwrap_or(0);
     let first = known.checked_add_unsigned(bump)?.max(clock);
 
-    // The names in a backup end at half of the range.
+    // A backup accepts only revisions below `i64::MAX / 2` in its object names. Half of that range
+    // is left for the cluster's writes.
     (first < i64::MAX / 4).then_some(first)
 }
 

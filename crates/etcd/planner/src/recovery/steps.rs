@@ -114,11 +114,13 @@ pub fn next_recovery_step(now: &RecoveryProgress) -> RecoveryStep {
         matches!(&now.record, RecordState::Present { recovery } if recovery.as_ref() == Some(&now.nonce));
     match now.phase {
         Phase::Switched => after_the_switch(now),
+        // The record was switched, but the phase was not stored yet.
         _ if is_committed => RecoveryStep::MarkSwitched,
         Phase::Requested | Phase::Built => before_the_switch(now),
     }
 }
 
+/// Plans the steps after the commit point, which move the new data into place.
 fn after_the_switch(now: &RecoveryProgress) -> RecoveryStep {
     if now.source == RecoverySource::Nothing {
         return RecoveryStep::Finish;
@@ -131,6 +133,7 @@ fn after_the_switch(now: &RecoveryProgress) -> RecoveryStep {
     }
 }
 
+/// Plans the steps up to the commit point. The recovery can still be abandoned.
 fn before_the_switch(now: &RecoveryProgress) -> RecoveryStep {
     match &now.record {
         // The update may have succeeded even though its response was lost.
@@ -141,6 +144,7 @@ fn before_the_switch(now: &RecoveryProgress) -> RecoveryStep {
         _ => {}
     }
 
+    // The new cluster is built from etcd's database, which may still lack committed log entries.
     if now.source == RecoverySource::OwnData && !now.replayed && now.data == Data::Present {
         return RecoveryStep::LetEtcdReplay;
     }

@@ -17,32 +17,32 @@ pub struct Rejection {
 /// Returns all reasons to reject the request. An empty list allows the recovery.
 #[must_use]
 pub fn validate(request: &RecoveryRequest, view: &RecoveryView) -> Vec<Rejection> {
-    if let Some(serving) = serving(view) {
+    if let Some(serving) = serving_member(view) {
         return vec![rejection(
             format!("{serving} is serving with quorum, so there is nothing to recover"),
             "members that lost their data rejoin automatically",
         )];
     }
 
-    let mut rejections = names(request, view);
-    rejections.extend(record(request, view));
-    rejections.extend(own_data(request, view));
+    let mut rejections = check_names(request, view);
+    rejections.extend(check_record(request, view));
+    rejections.extend(check_own_data(request, view));
     if request.source != RecoverySource::Nothing {
-        rejections.extend(prerequisites(view));
+        rejections.extend(check_prerequisites(view));
     }
-    rejections.extend(view.others.iter().filter_map(|other| other_member(request, view, other)));
-    rejections.extend(majority(request, view));
+    rejections.extend(view.others.iter().filter_map(|other| check_other_member(request, view, other)));
+    rejections.extend(check_majority(request, view));
     rejections
 }
 
-fn serving(view: &RecoveryView) -> Option<&str> {
+fn serving_member(view: &RecoveryView) -> Option<&str> {
     if view.serves {
         return Some(&view.me);
     }
     view.others.iter().find(|other| other.serves).map(|other| other.name.as_str())
 }
 
-fn names(request: &RecoveryRequest, view: &RecoveryView) -> Vec<Rejection> {
+fn check_names(request: &RecoveryRequest, view: &RecoveryView) -> Vec<Rejection> {
     let known = |name: &String| *name == view.me || view.others.iter().any(|other| other.name == *name);
     let mut rejections: Vec<Rejection> = request
         .lost
@@ -61,7 +61,7 @@ fn names(request: &RecoveryRequest, view: &RecoveryView) -> Vec<Rejection> {
     rejections
 }
 
-fn record(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection> {
+fn check_record(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection> {
     match &view.record {
         RecordState::Unreadable(why) => Some(rejection(
             format!("the cluster record cannot be read: {why}"),
@@ -75,7 +75,7 @@ fn record(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection> {
     }
 }
 
-fn own_data(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection> {
+fn check_own_data(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection> {
     let me = &view.me;
     let has_data = view.data == Data::Present;
     match request.source {
@@ -95,7 +95,8 @@ fn own_data(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection>
     }
 }
 
-fn prerequisites(view: &RecoveryView) -> Vec<Rejection> {
+/// Checks what building the new data directory needs: etcdutl, a usable snapshot and space.
+fn check_prerequisites(view: &RecoveryView) -> Vec<Rejection> {
     let mut rejections = Vec::new();
     if let Err(why) = &view.etcdutl {
         rejections.push(rejection(
@@ -116,14 +117,21 @@ fn prerequisites(view: &RecoveryView) -> Vec<Rejection> {
     rejections
 }
 
-fn other_member(request: &RecoveryRequest, view: &RecoveryView, other: &OtherMember) -> Option<Rejection> {
+/// Requires that `other` is either declared lost and shows no data, or has data that is not newer.
+fn check_other_member(
+    request: &RecoveryRequest,
+    view: &RecoveryView,
+    other: &OtherMember,
+) -> Option<Rejection> {
     let name = &other.name;
-    // A supervisor whose etcd keeps crashing exits periodically, so it may be unresponsive now.
+    // A member whose data is discarded need not respond or be listed as lost. Its etcd may keep
+    // crashing, and its supervisor then exits periodically.
     if request.source != RecoverySource::Nothing && request.discard_data.contains(name) {
         return None;
     }
 
-    match (request.lost.contains(name), other.has_data()) {
+    let is_declared_lost = request.lost.contains(name);
+    match (is_declared_lost, other.has_data()) {
         (true, false) => None,
         (true, true) => Some(rejection(
             format!("{name} is listed in --lost, but it responds and has data"),
@@ -137,36 +145,36 @@ fn other_member(request: &RecoveryRequest, view: &RecoveryView, other: &OtherMem
             format!("{name} may still come back and is not listed in --lost"),
             format!("restart it, or add --lost {name} if its data is permanently lost"),
         )),
-        (false, true) => newer(request, view, other),
+        (false, true) => check_survivor(request, view, other),
     }
 }
 
 /// Checks a surviving member that is not the source. Writes that only this member has would be
 /// lost.
-fn newer(request: &RecoveryRequest, view: &RecoveryView, other: &OtherMember) -> Option<Rejection> {
+fn check_survivor(request: &RecoveryRequest, view: &RecoveryView, other: &OtherMember) -> Option<Rejection> {
     let name = &other.name;
     if request.source != RecoverySource::OwnData {
-        let or = if request.source == RecoverySource::Snapshot {
+        let alternative = if request.source == RecoverySource::Snapshot {
             format!(", or discard it with --discard-data {name}")
         } else {
             String::new()
         };
         return Some(rejection(
             format!("{name} has data"),
-            format!("run this command on {name} to recover from its data{or}"),
+            format!("run this command on {name} to recover from its data{alternative}"),
         ));
     }
 
     match (view.position, other.position) {
-        (Some(mine), Some(remote)) if !is_newer(remote, mine) => None,
+        (Some(mine), Some(remote)) if !may_be_newer(remote, mine) => None,
         (Some(mine), Some(remote)) => Some(rejection(
             format!(
                 "{name} has newer data: revision {}{}, while {} has revision {}{}",
                 remote.revision,
-                index(remote),
+                describe_index(remote),
                 view.me,
                 mine.revision,
-                index(mine)
+                describe_index(mine)
             ),
             format!(
                 "run this command on {name} instead, or discard its newer writes with --discard-data {name}"
@@ -182,26 +190,23 @@ fn newer(request: &RecoveryRequest, view: &RecoveryView, other: &OtherMember) ->
     }
 }
 
-fn is_newer(remote: Position, mine: Position) -> bool {
-    let further = remote.applied.zip(mine.applied).is_some_and(|(remote, mine)| remote > mine);
-    remote.cluster != mine.cluster || further || remote.revision > mine.revision
+/// Whether `remote` may have writes that `mine` lacks. Positions in different clusters cannot be
+/// compared, so that case counts too.
+fn may_be_newer(remote: Position, mine: Position) -> bool {
+    let has_applied_more = remote.applied.zip(mine.applied).is_some_and(|(remote, mine)| remote > mine);
+    remote.cluster != mine.cluster || has_applied_more || remote.revision > mine.revision
 }
 
-fn index(position: Position) -> String {
+fn describe_index(position: Position) -> String {
     position.applied.map_or_else(String::new, |applied| format!(" and raft index {applied}"))
 }
 
 /// Rejects a recovery if the survivors can form a quorum on their own.
-///
-/// Discarded data does not count, unless its etcd responds. Such a member has had quorum since it
-/// started, so its data works and something else separates the members.
-fn majority(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection> {
-    let mine = request.source == RecoverySource::OwnData && view.data == Data::Present;
-    let counts = |other: &&OtherMember| {
-        other.etcd_answers || (other.has_data() && !request.discard_data.contains(&other.name))
-    };
+fn check_majority(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection> {
+    let own_data_counts = request.source == RecoverySource::OwnData && view.data == Data::Present;
     let voters = view.others.len() + 1;
-    let alive = view.others.iter().filter(counts).count() + usize::from(mine);
+    let alive =
+        view.others.iter().filter(|other| is_survivor(request, other)).count() + usize::from(own_data_counts);
     if alive < quorum(voters) {
         return None;
     }
@@ -211,6 +216,14 @@ fn majority(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection>
         "wait for them to connect, and check the network if they do not. If a member's status says that \
          its data is damaged, or the member was removed earlier, discard its data with --discard-data",
     ))
+}
+
+/// Whether `other` could help to form a quorum without a recovery.
+///
+/// A member whose data is discarded does not count, unless its etcd responds. Such a member has had
+/// quorum since it started, so its data works and something else separates the members.
+fn is_survivor(request: &RecoveryRequest, other: &OtherMember) -> bool {
+    other.etcd_answers || (other.has_data() && !request.discard_data.contains(&other.name))
 }
 
 fn rejection(problem: impl Into<String>, remedy: impl Into<String>) -> Rejection {

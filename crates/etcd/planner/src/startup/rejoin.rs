@@ -6,6 +6,7 @@ use super::step::wait;
 use crate::observation::{Data, ListedMember, LiveView, Observation, PeerView, PeerVolume, Quorum, Record};
 use crate::quorum::{has_quorum, quorum, removal_is_safe, tolerated_losses};
 
+/// Returns the next step of the rejoin.
 pub(super) fn rejoin(view: &Observation) -> Step {
     let Some(live) = &view.live else { return Step::QueryPeers };
 
@@ -89,11 +90,12 @@ fn may_remove(entry: &ListedMember, quorum: &Quorum) -> bool {
 fn may_add(view: &Observation, live: &LiveView, quorum: &Quorum) -> bool {
     let answers = |member: &&ListedMember| {
         let desired = view.desired.iter().find(|desired| member.matches(desired));
-        // A surplus member votes until it is removed.
+        // A surplus member is not desired, but votes until it is removed. It has its listed name.
         let name = desired.map_or(&member.name, |desired| &desired.name);
         live.peers.iter().any(|peer| peer.name == *name && peer.etcd_answers)
     };
     let serving = quorum.members.iter().filter(|member| !member.learner).filter(answers).count();
+    // A single voter could never pass that check, so etcd exempts it.
     quorum.voters() == 1 || has_quorum(serving, quorum.voters() + 1)
 }
 
@@ -145,6 +147,7 @@ fn describe_no_quorum(view: &Observation, live: &LiveView) -> String {
         }
     }
 
+    // The local member has no data either.
     if empty.len() + 1 > tolerated_losses(total) {
         text.extend([". A majority of members has no data. ", &recovery_advice(view, live)]);
     }
@@ -170,8 +173,10 @@ pub struct LostMajority {
     pub command: String,
 }
 
-/// Returns the loss if this member has had data, and it and too many others have none now. Members that
-/// return in a scale-up look the same while the remaining one restarts, so a loss counts only if it lasts.
+/// Returns the loss if this member has lost its data, and too few members with data remain for a quorum.
+///
+/// The caller must act only on a loss that lasts. A scale-up can look the same for a moment: former
+/// members return without data while the remaining member restarts.
 pub fn lost_majority(view: &Observation) -> Option<LostMajority> {
     let live = view.live.as_ref().filter(|live| live.quorum.is_none())?;
     let has_served = matches!(&view.record, Record::Present { mine: Some(mine), .. } if mine.started);
@@ -197,11 +202,13 @@ fn has_data(peer: &PeerView) -> bool {
     peer.report == PeerVolume::Data || peer.etcd_answers
 }
 
-/// Surplus members count until they are gone.
+/// The number of members, including the local one. Surplus members count until they are gone.
 fn member_count(view: &Observation, live: &LiveView) -> usize {
     view.desired.len().max(live.peers.len() + 1)
 }
 
+/// Says which command recovers the cluster and where to run it. Every member that is not known to
+/// have data is listed as lost.
 fn recovery_command(view: &Observation, live: &LiveView) -> String {
     let mut holders = Vec::new();
     let mut lost = vec![view.me.as_str()];

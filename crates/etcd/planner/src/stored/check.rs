@@ -122,7 +122,10 @@ pub struct Objections(pub Vec<Objection>);
 pub fn check(inventory: &Inventory, expected: &Expected<'_>) -> Result<(), Objections> {
     let mut objections = Vec::new();
     if expected.is_kubernetes && !inventory.has_namespaces {
-        objections.push(inventory.other_keys.clone().map_or(Objection::NoNamespaces, Objection::OtherPrefix));
+        objections.push(match &inventory.other_keys {
+            Some(other_keys) => Objection::OtherPrefix(other_keys.clone()),
+            None => Objection::NoNamespaces,
+        });
     }
 
     objections.extend(check_encryption(inventory, expected));
@@ -144,6 +147,7 @@ fn check_encryption(inventory: &Inventory, expected: &Expected<'_>) -> Vec<Objec
     let keys = DecryptionKeys { secretbox: expected.secretbox.unwrap_or_default(), kms: expected.kms };
     let mut objections = Vec::new();
     for ((key, resource), &objects) in &inventory.encrypted {
+        // Unknown settings cause no objection. For secretbox, `keys` is then empty and proves nothing.
         let is_listed = expected.kms_resources.as_ref().is_none_or(|it| is_encrypted_resource(resource, it));
         let is_checked = key.is_kms() || expected.secretbox.is_some();
         if is_checked && !keys.contain(key) {

@@ -66,13 +66,13 @@ impl Inventory {
                     self.kms_key_ids.insert(id);
                 }
 
-                // An object that does not fit must not pass unchecked. A tenant cannot cause this, because
-                // the operator chooses the keys and the encrypted resources.
+                // If the map is full, the object's key cannot be checked, so it counts as unreadable.
+                // A tenant cannot fill the map: the operator chooses the keys and the encrypted resources.
                 if !count(&mut self.encrypted, (needed, resource.clone())) {
                     self.add_unreadable(key);
                 }
             }
-            // One such Secret keeps every API server from becoming ready.
+            // One Secret in an unknown format keeps every API server from becoming ready.
             StoredValue::Unknown if resource == SECRETS => self.add_unreadable(key),
             _ => {}
         }
@@ -128,9 +128,11 @@ fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, entry: K) -> bool {
 #[derive(Debug, Default)]
 pub struct Sampler<'a> {
     listed: &'a [String],
+    /// The resource of the last object. The fields below start again for each resource.
     resource: String,
     objects: usize,
     bytes: usize,
+    /// Whether the resource is read in full, because it is encrypted or holds the Service subnet.
     is_needed: bool,
 }
 

@@ -90,7 +90,8 @@ impl KeySpace {
         let renamed = RENAMED.iter().find(|(_, directory)| path.starts_with(directory.as_bytes()));
         let segments: Vec<&[u8]> = path.splitn(3, |byte| *byte == b'/').collect();
 
-        let (name, length) = match (renamed, segments.as_slice()) {
+        // A directory is the part of the path that all keys of a resource share, with its slashes.
+        let (name, directory_length) = match (renamed, segments.as_slice()) {
             (Some((name, directory)), _) => (name.as_bytes().to_vec(), directory.len()),
             (None, &[group, plural, _]) if group.contains(&b'.') => {
                 ([plural, group].join(&b'.'), group.len() + plural.len() + 2)
@@ -99,7 +100,8 @@ impl KeySpace {
             (None, _) => return None,
         };
 
-        Some(Resource { name: printable(&name), end: end_of_directory(&key[..self.prefix.len() + length]) })
+        let directory = &key[..self.prefix.len() + directory_length];
+        Some(Resource { name: printable(&name), end: end_of_directory(directory) })
     }
 
     /// Returns the key prefixes under which an entry of `apiServer.encryption.resources` may be stored.
@@ -125,7 +127,9 @@ impl KeySpace {
     pub fn is_transient(&self, key: &[u8], version: i64) -> bool {
         let Some(path) = self.path(key) else { return false };
         let is_lease = HEARTBEATS.iter().any(|directory| path.starts_with(directory.as_bytes()));
-        path.starts_with(b"events/") || (version > 1 && is_lease)
+        // A deletion has the version 0, and a creation the version 1.
+        let is_update = version > 1;
+        path.starts_with(b"events/") || (is_update && is_lease)
     }
 }
 
@@ -147,13 +151,14 @@ pub fn is_encrypted_resource(resource: &str, listed: &[String]) -> bool {
     resource == SECRETS || listed.iter().any(|it| it == resource || built_in_name(it) == Some(resource))
 }
 
-/// Removes the group from `RESOURCE.GROUP` if it can be a built-in one, because such keys lack the group.
+/// Returns the `RESOURCE` of `RESOURCE[.GROUP]`, which is how the keys of a built-in resource name it.
+/// Returns `None` if the group cannot be a built-in one.
 fn built_in_name(listed: &str) -> Option<&str> {
     let (plural, group) = listed.split_once('.').unwrap_or((listed, ""));
     (!group.contains('.') || group.ends_with(".k8s.io")).then_some(plural)
 }
 
-/// Replaces the final slash with `0`, which is the next byte.
+/// Returns the first key after all keys in `directory`. `0` is the byte that follows the slash.
 fn end_of_directory(directory: &[u8]) -> Vec<u8> {
     [directory.strip_suffix(b"/").unwrap_or(directory), b"0"].concat()
 }

@@ -20,12 +20,14 @@ use crate::reconcile::desired::{Desired, KUBE_SYSTEM, Resource, object};
 
 const NAME: &str = "apiserver-proxy";
 const DIRECTORY: &str = "/etc/apiserver-proxy";
-/// `$0` is the address. It outlives the Pod, because the next Pod starts before this one stops.
+/// A shell script that adds the address `$0` to the loopback interface, unless it is there. The address
+/// is never removed, because the next Pod starts before this one stops.
 const ADD_ADDRESS: &str = r#"[ -n "`ip address show dev lo to $0`" ] || ip address add $0 dev lo scope host"#;
 
 pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> Vec<Desired> {
     let given = objects.settings.advertise.api_server_proxy.as_ref();
-    // Only the names matter for a deletion.
+    // Without addresses the proxy is off, and its objects are deleted. A deletion needs only their
+    // names, so placeholders are enough to build them.
     let unused = ProxyAddresses { address: api_server.clone(), node_address: Ipv4Addr::UNSPECIFIED.into() };
     let addresses = given.unwrap_or(&unused);
 
@@ -34,6 +36,7 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> Vec<D
     existing_if(given.is_some(), [service_account(NAME), map, daemon_set(objects, addresses, &file)])
 }
 
+/// Returns the content of `haproxy.cfg`.
 fn configuration(ProxyAddresses { address, node_address }: &ProxyAddresses) -> String {
     let host = &address.host;
     let family = if node_address.is_ipv4() { "ipv4" } else { "ipv6" };
@@ -116,7 +119,8 @@ fn daemon_set(objects: &NodeObjects<'_>, addresses: &ProxyAddresses, configurati
         app: NAME,
         resources: resources.clone(),
         configuration,
-        // Both Pods share the port during a rollout, so a probe could not tell them apart.
+        // `minReadySeconds` stands in for a readiness probe. The old and the new Pod share the port
+        // during a rollout, so a probe could not tell them apart.
         spec: json!({
             "minReadySeconds": 10,
             "updateStrategy": {
@@ -149,7 +153,8 @@ fn daemon_set(objects: &NodeObjects<'_>, addresses: &ProxyAddresses, configurati
         }),
     };
 
-    // The proxy reads no CA bundle, so a rotation need not cut its connections.
+    // A new hash of the CA bundle restarts the Pods. The proxy reads no bundle, so it gets a constant,
+    // and keeps its connections during a rotation.
     workload.desired(
         &NodeObjects { pod_bundle_hash: "unused".to_owned(), ..objects.clone() },
         &Scheduling::default(),

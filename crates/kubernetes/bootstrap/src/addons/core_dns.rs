@@ -13,7 +13,7 @@ use crate::reconcile::desired::{Desired, KUBE_SYSTEM, Resource, object};
 const NAME: &str = "coredns";
 /// The name of the Service, and the label of the Pods.
 pub(crate) const KUBE_DNS: &str = "kube-dns";
-/// The name of the disruption budget. A tenant's own is likely to be named `coredns`.
+/// The name of the disruption budget. It avoids `coredns`, the likely name of a tenant's own budget.
 pub(crate) const BUDGET: &str = "pilothouse-coredns";
 
 pub(super) fn desired(objects: &NodeObjects<'_>) -> Vec<Desired> {
@@ -85,7 +85,8 @@ fn deployment(objects: &NodeObjects<'_>) -> Desired {
         name: NAME,
         app: KUBE_DNS,
         resources: settings.resources.clone().unwrap_or_default().into(),
-        // The default Corefile reloads itself, but a given one need not.
+        // A change of a given Corefile restarts the Pods, because it may lack the `reload` plugin.
+        // The default Corefile has that plugin.
         configuration: settings.corefile.as_deref().unwrap_or_default(),
         spec: json!({
             "replicas": settings.replicas.unwrap_or(2),

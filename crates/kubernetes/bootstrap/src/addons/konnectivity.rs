@@ -16,7 +16,8 @@ const TOKEN_DIRECTORY: &str = "/var/run/secrets/konnectivity";
 /// The agent's default health port.
 const HEALTH_PORT: u16 = 8093;
 
-/// Servers review the agents' tokens, and each holds a Lease by which agents count them.
+/// Returns the servers' roles and bindings, which are deleted if `tunnel` is false. Servers review the
+/// agents' tokens, and each holds a Lease by which agents count them.
 pub(crate) fn server_permissions(tunnel: bool) -> Vec<Desired> {
     let name = "pilothouse:konnectivity-server";
     let server = [subject("User", KONNECTIVITY_USER)];
@@ -43,7 +44,7 @@ pub(super) fn agents(objects: &NodeObjects<'_>, api_server: &HostPort) -> Vec<De
         Some(server) => list.push(daemon_set(objects, api_server, server)),
         // While the servers' address is unknown, the agents are left alone.
         None if enabled => {}
-        // Only the name matters for a deletion.
+        // The agents are deleted. That needs only the name, so any address can stand in for the server.
         None => list.push(daemon_set(objects, api_server, api_server)),
     }
     existing_if(enabled, list)

@@ -11,6 +11,7 @@ use crate::reconcile::edits::variable_path;
 /// The directory in which the kubelet mounts a Pod's token and the cluster CA bundle.
 pub(super) const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
+/// Marks all objects in `list` to be applied if `exists`, and else to be deleted.
 pub(super) fn existing_if(exists: bool, list: impl IntoIterator<Item = Desired>) -> Vec<Desired> {
     list.into_iter().map(|desired| Desired { exists, ..desired }).collect()
 }
@@ -19,6 +20,7 @@ pub(super) fn service_account(name: &str) -> Desired {
     object(Resource::ServiceAccount, KUBE_SYSTEM, name, Value::Null)
 }
 
+/// Returns an environment variable whose value is the Pod's field at `path`.
 pub(super) fn from_field(variable: &str, path: &str) -> Value {
     json!({ "name": variable, "valueFrom": { "fieldRef": { "fieldPath": path } } })
 }
@@ -29,21 +31,27 @@ pub(super) struct Workload<'a> {
     pub(super) name: &'a str,
     /// The value of the label `k8s-app`, by which other software finds the Pods.
     pub(super) app: &'a str,
+    /// The container's requests and limits.
     pub(super) resources: Value,
-    /// The content of files that the Pods read only at startup.
+    /// The content of files that the Pods read only at startup, if any. A change restarts the Pods.
     pub(super) configuration: &'a str,
+    /// The add-on's own fields of the workload's spec.
     pub(super) spec: Value,
+    /// The add-on's own fields of the Pod's spec.
     pub(super) pod: Value,
+    /// The add-on's own fields of the container.
     pub(super) container: Value,
 }
 
 impl Workload<'_> {
+    /// Builds the object, and adds the fields that all add-ons share.
     pub(super) fn desired(self, objects: &NodeObjects<'_>, scheduling: &Scheduling) -> Desired {
         let Self { mut spec, mut pod, mut container, .. } = self;
 
         container["name"] = self.name.into();
         container["imagePullPolicy"] = "IfNotPresent".into();
         container["resources"] = self.resources;
+        // The field is usually absent, and Kubernetes then mounts a token.
         let is_api_client = pod["automountServiceAccountToken"] != false;
         let mut editable = if is_api_client { add_keepalive(&mut container, self.name) } else { Vec::new() };
 
@@ -78,7 +86,8 @@ impl Workload<'_> {
         spec["template"] =
             json!({ "metadata": { "labels": labels, "annotations": annotations }, "spec": pod });
 
-        // A comparison with the live object ignores extra fields, so it misses a removed setting.
+        // A comparison with the live object ignores extra fields, so it would miss a removed setting.
+        // The hash in an annotation makes that change visible.
         let hash = short_hash(&spec.to_string());
         let mut desired = object(self.resource, KUBE_SYSTEM, self.name, json!({ "spec": spec }));
         desired.body["metadata"]["labels"]["k8s-app"] = self.app.into();

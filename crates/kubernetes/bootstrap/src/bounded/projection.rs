@@ -84,6 +84,7 @@ impl<'de> DeserializeSeed<'de> for &Projection {
     }
 }
 
+/// Reads one JSON value, and keeps the parts that `fields` selects.
 struct Selector<'a> {
     fields: &'a Fields,
     /// `None` once something did not fit. Everything after that is skipped.
@@ -91,6 +92,7 @@ struct Selector<'a> {
 }
 
 impl Selector<'_> {
+    /// Takes `bytes` from the remaining memory. Returns whether they fit.
     fn reserve(&mut self, bytes: usize) -> bool {
         *self.bytes_left = self.bytes_left.and_then(|left| left.checked_sub(bytes));
         self.bytes_left.is_some()
@@ -148,11 +150,13 @@ impl<'de> Visitor<'de> for Selector<'_> {
             }
         }
 
+        // The memory is used up, but the parser must still get past the remaining items.
         IgnoredAny.visit_seq(items).map(|_| selected.into())
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut entries: A) -> Result<Value, A::Error> {
         let mut selected = Map::new();
+        // If this does not fit, the reservations below fail too, and every entry is skipped.
         self.reserve(MAP_BYTES);
 
         while let Some(name) = entries.next_key::<String>()? {
@@ -201,6 +205,7 @@ impl<'de> Visitor<'de> for List<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
+        // The round after the last allowed item must find the end of the list.
         for _ in 0..=self.max_items {
             let Some(item) = items.next_element_seed(self.item)? else { return Ok(Value::Null) };
             (self.each)(item);
@@ -217,6 +222,7 @@ impl<'de> Visitor<'de> for List<'_> {
                     entries.next_value_seed(self)?;
                     has_items = true;
                 }
+                // A projection without paths selects every field.
                 "metadata" => match entries.next_value_seed(&Projection::new(&[], 32 * 1024))? {
                     Projected { value, is_complete: true } => metadata = value,
                     _ => return Err(Error::custom("the list's continue token is too long")),

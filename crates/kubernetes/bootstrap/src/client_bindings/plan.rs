@@ -51,7 +51,9 @@ impl Plan {
                         body["subjects"] = json!([subject("User", &client_user(client, uid))]);
                         plan.apply.insert(path(&body), body);
                     }
+                    // The Secret does not exist, so `observe` deletes an existing binding.
                     Some(None) => {}
+                    // The Secret has not been read.
                     None => plan.unknown.push(path(&body)),
                 }
             }
@@ -65,9 +67,12 @@ impl Plan {
         let mut subjects = live["subjects"].as_array().into_iter().flatten();
         let has_client = subjects.any(|subject| subject["name"].as_str().is_some_and(is_client_user));
 
-        // The role of a binding is immutable.
-        match self.apply.get(&path).filter(|desired| desired["roleRef"] == live["roleRef"]) {
+        // The role of a binding is immutable, so a binding with another role must be deleted first.
+        let desired = self.apply.get(&path).filter(|desired| desired["roleRef"] == live["roleRef"]);
+        match desired {
+            // The binding is correct, and needs no write.
             Some(desired) if desired["subjects"] == live["subjects"] => drop(self.apply.remove(&path)),
+            // The planned write replaces the subjects.
             Some(_) => self.revokes |= has_client,
             None if self.unknown.contains(&path) => {}
             None => {

@@ -18,6 +18,7 @@ pub(crate) struct Advertised {
     shares_watch: bool,
 }
 
+/// A Service in the management cluster, and the addresses that its watch has delivered.
 pub(crate) struct WatchedService {
     api: ManagementApi,
     name: String,
@@ -48,7 +49,8 @@ impl Advertised {
         Self { service: Some(Rc::new(service)), ..self }
     }
 
-    /// Leaves the watch to the caller, if the Service is `name`.
+    /// If the Service is `name`, returns it and leaves its watch to the caller, who must pass each event
+    /// to [`WatchedService::update`].
     pub(crate) fn share_watch(&mut self, name: &str) -> Option<Rc<WatchedService>> {
         let service = self.service.clone().filter(|service| service.name == name)?;
         self.shares_watch = true;
@@ -61,7 +63,11 @@ impl Advertised {
 
     /// Returns the address, or `None` if none is configured.
     pub(crate) fn address(&self) -> Result<Option<HostPort>, NoAddress> {
-        let (None, Some(service)) = (&self.given, &self.service) else { return Ok(self.given.clone()) };
+        if let Some(given) = &self.given {
+            return Ok(Some(given.clone()));
+        }
+
+        let Some(service) = &self.service else { return Ok(None) };
         match service.addresses.borrow().iter().flatten().next() {
             Some(address) => Ok(Some(address.clone())),
             None => Err(NoAddress { service: service.name.clone() }),
@@ -89,6 +95,7 @@ impl Advertised {
 }
 
 impl WatchedService {
+    /// Applies a watch event.
     pub(crate) fn update(&self, followed: &Followed<Service>) {
         match followed {
             Followed::Present(service) => {
@@ -109,6 +116,7 @@ fn addresses_of(service: &Service, port_name: &str) -> Vec<HostPort> {
     let addresses = ingress.iter().filter_map(|entry| entry.ip.as_deref());
     let names = ingress.iter().filter_map(|entry| entry.hostname.as_deref());
 
+    // A headless Service has the cluster IP "None".
     let inside = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("LoadBalancer"));
     let cluster_ip = inside.and_then(|spec| spec.cluster_ip.as_deref()).filter(|ip| *ip != "None");
 

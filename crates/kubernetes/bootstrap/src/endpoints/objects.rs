@@ -63,7 +63,7 @@ const SERVICE: &str = "kubernetes";
 const SECOND_SLICE: &str = "kubernetes-ipv6";
 
 /// Returns the Endpoints and one slice per IP family, named and labeled as kube-apiserver's own
-/// reconciler does.
+/// reconciler does. Without addresses it returns no objects, which leaves the existing ones alone.
 pub(crate) fn desired(addresses: &[ApiServerAddress], port: u16) -> Vec<Desired> {
     if addresses.is_empty() {
         return Vec::new();
@@ -117,6 +117,7 @@ fn endpoints(addresses: &[ApiServerAddress], port: u16) -> Desired {
     }
 }
 
+/// Returns an `EndpointSlice`. One without addresses is marked for deletion.
 fn slice(name: &str, family: &str, addresses: &[ApiServerAddress], port: u16) -> Desired {
     let endpoints: Vec<Value> = addresses
         .iter()

@@ -25,10 +25,14 @@ use crate::checks;
 const INTERVAL: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Which server responds at a host name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Responder {
+    /// A server with a certificate from this cluster's CA.
     Own,
+    /// A server with a certificate from another CA.
     Other,
+    /// No certificate was seen, which is not reported as a problem.
     /// Many management clusters cannot resolve or reach their own external names.
     Unknown,
 }
@@ -57,7 +61,7 @@ pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &Stat
             checks::ROUTES.report(registry, "");
         }
 
-        // Each further handshake would keep the API servers awake.
+        // Stop checking a confirmed route, because each handshake would keep the API servers awake.
         if config.hibernates() {
             routes.retain(|(_, last)| *last != Responder::Own);
         }
@@ -65,10 +69,12 @@ pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &Stat
     }
 }
 
+/// Makes a TLS handshake with `address`, and identifies the server by its certificate.
 async fn responder(address: &HostPort, bundle: &Path) -> Responder {
     let handshake = async {
         let mut configuration = net::tls::client_configuration(bundle, None).map_err(io::Error::other)?;
-        // The konnectivity server requires one of these, and the port for proxies the other.
+        // The konnectivity server requires one of these protocols, and the port for the nodes' API
+        // server proxies the other.
         configuration.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let name = address.host.to_string().try_into().map_err(io::Error::other)?;
         let stream = TcpStream::connect(address.to_string()).await?;
@@ -78,11 +84,14 @@ async fn responder(address: &HostPort, bundle: &Path) -> Responder {
     match timeout(TIMEOUT, handshake).await {
         Ok(Ok(())) => Responder::Own,
         Ok(Err(error)) => match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-            // The CAs of two control planes can have the same subject.
+            // The CAs of two control planes can have the same subject. The issuer then seems to be
+            // known, and only the signature fails.
             Some(InvalidCertificate(
                 UnknownIssuer | BadSignature | UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
             )) => Responder::Other,
-            // Names are checked after the issuer. The name for proxies is in no certificate.
+            // Names are checked after the issuer, and the name of the route for the nodes'
+            // proxies is in no certificate. Defects that are found before the issuer is checked,
+            // such as expiry, also end up here.
             Some(InvalidCertificate(_)) => Responder::Own,
             _ => Responder::Unknown,
         },

@@ -58,7 +58,8 @@ pub(crate) enum EndpointSource {
 #[derive(Debug)]
 pub(crate) struct Found {
     pub(crate) addresses: Vec<ApiServerAddress>,
-    /// Replaces the configured port, which belongs to the names.
+    /// The port of the fallback Service, if the addresses are its own. Otherwise the configured port
+    /// applies.
     pub(crate) port: Option<u16>,
     /// Why these are not the current addresses of the names.
     unresolved: Option<ResolveError>,
@@ -74,9 +75,12 @@ pub(crate) struct EndpointService {
     shared_with: Option<Rc<WatchedService>>,
 }
 
+/// What the watch of a Service has delivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Seen {
+    /// The last usable addresses. `None` if the Service has never had any.
     reached: Option<Reached>,
+    /// Describes the last event, for logs and errors.
     status: String,
 }
 
@@ -89,6 +93,13 @@ enum Reached {
     By(Vec<String>),
 }
 
+impl Found {
+    /// The source's own addresses, which use the configured port.
+    fn current(addresses: Vec<ApiServerAddress>) -> Self {
+        Self { addresses, port: None, unresolved: None }
+    }
+}
+
 impl EndpointSource {
     /// Lets one watch serve `advertised` too, if both use the same Service.
     pub(crate) fn share_watch_with(&mut self, advertised: &mut Advertised) {
@@ -99,27 +110,28 @@ impl EndpointSource {
 
     /// Returns the current addresses.
     pub(crate) async fn addresses(&self) -> Result<Found, AddressError> {
-        let (addresses, port, unresolved) = match self {
-            Self::Given(addresses) => (addresses.clone(), None, None),
-            Self::Service(service) => (service.addresses().await?, None, None),
+        match self {
+            Self::Given(addresses) => Ok(Found::current(addresses.clone())),
+            Self::Service(service) => Ok(Found::current(service.addresses().await?)),
             Self::Named { names, last, fallback } => {
-                let unresolved = match resolved(names).await {
+                let why = match resolved(names).await {
                     Ok(addresses) => {
-                        last.replace(Some(addresses));
-                        None
+                        last.replace(Some(addresses.clone()));
+                        return Ok(Found::current(addresses));
                     }
-                    Err(why) => Some(why),
+                    Err(why) => why,
                 };
 
-                let known = last.borrow().clone();
-                match (known, fallback, unresolved) {
-                    (None, Some(service), why) => (service.addresses().await?, service.port.get(), why),
-                    (None, None, Some(why)) => return Err(AddressError::Names(why)),
-                    (known, _, why) => (known.unwrap_or_default(), None, why),
+                let last_resolved = last.borrow().clone();
+                if let Some(addresses) = last_resolved {
+                    return Ok(Found { addresses, port: None, unresolved: Some(why) });
                 }
+
+                let Some(service) = fallback else { return Err(AddressError::Names(why)) };
+                let addresses = service.addresses().await?;
+                Ok(Found { addresses, port: service.port.get(), unresolved: Some(why) })
             }
-        };
-        Ok(Found { addresses, port, unresolved })
+        }
     }
 
     /// Keeps the source up to date. Never returns.
@@ -192,7 +204,7 @@ impl EndpointService {
     }
 }
 
-/// Applies a watch event.
+/// Applies a watch event. An event without usable addresses changes only the status.
 fn after(before: Seen, followed: Followed<Service>) -> Seen {
     match followed {
         Followed::Present(service) => match reached(&service) {

@@ -16,8 +16,9 @@ const MAX_OBJECT_BYTES: usize = 64 * 1024;
 pub(super) struct Unready {
     /// Empty unless CoreDNS has no ready Pod at all.
     pub(super) dns: String,
+    /// The failures of the other add-ons, and of a CoreDNS that still has a ready Pod.
     pub(super) others: Vec<String>,
-    /// The add-ons whose missing Pods new nodes explain.
+    /// The add-ons that lack ready Pods only because nodes have just joined.
     pub(super) starting: Vec<String>,
 }
 
@@ -44,6 +45,7 @@ pub(super) async fn check(
         let Some(live) = bounded::get(client, &desired.path(), &fields).await.map_err(failure)? else {
             continue;
         };
+        // A Deployment without a ready Pod has no `readyReplicas`.
         let [ready, wanted] = counts.map(|it| live.value.pointer(it).and_then(Value::as_u64).unwrap_or(0));
         if wanted > 0 && ready >= wanted {
             continue;
@@ -64,8 +66,8 @@ pub(super) async fn check(
         let cause = explain(client, desired, &live).await.map_err(failure)?;
         let message = format!("{} has {ready} of {wanted} Pods ready ({cause})", desired.name);
 
-        // A new node explains one Pod of a DaemonSet. Otherwise, an autoscaler would hide every
-        // failure.
+        // Each new node excuses only one unready Pod of a DaemonSet. Otherwise, an autoscaler that
+        // keeps adding nodes would hide every failure.
         let is_on_new_nodes = is_daemon_set && wanted - ready <= signals.new_nodes as u64;
         if wanted > 0 && (all_are_new || is_on_new_nodes) {
             unready.starting.push(message);
@@ -90,7 +92,8 @@ async fn explain(client: &Client, workload: &Desired, live: &Projected) -> kube:
     })
 }
 
-/// Reads one page of Pods, which is enough if most of them fail.
+/// Returns why the first unready Pod of `workload` is not ready. Reads only one page of Pods, which
+/// is enough if most of them fail.
 async fn first_cause(client: &Client, workload: &Desired) -> kube::Result<Option<String>> {
     let app = workload.body["spec"]["selector"]["matchLabels"]["k8s-app"].as_str().unwrap_or_default();
     let paths = [
@@ -116,6 +119,7 @@ async fn first_cause(client: &Client, workload: &Desired) -> kube::Result<Option
     Ok(cause)
 }
 
+/// Returns the most specific reason why a Pod is not ready, or `None` if its status shows none.
 fn why_unready(pod: &Projected) -> Option<String> {
     let init = pod.items("/status/initContainerStatuses");
     let waiting = init.iter().chain(pod.items("/status/containerStatuses")).find_map(|container| {

@@ -24,6 +24,7 @@ use crate::checks::CLUSTER_API;
 const INPUT_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
+/// Declares a namespaced custom resource whose spec and status are untyped JSON.
 macro_rules! custom_resource {
     ($name:ident, $group:literal, $version:literal, $plural:literal) => {
         #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -77,7 +78,8 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
         api.namespace()
     );
 
-    // The message of the failure is empty until the first response.
+    // Each cell holds the latest object, or why there is none. Until the first response, that is a
+    // failure without a message, which is not reported.
     let plane = RefCell::new(Err(Failure::default()));
     let cluster_spec = RefCell::new(Err(Failure::default()));
     let store_plane = |seen: Followed<PilothouseControlPlane>| *plane.borrow_mut() = found(seen, &no_plane);
@@ -104,7 +106,9 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
             backoff.reset();
 
             let failure = live.err().or_else(|| check_cluster(name, &cluster_spec.borrow(), &address));
-            match failure.filter(|it| !it.message().is_empty()) {
+            match failure {
+                // The management cluster has not responded yet.
+                Some(why) if why.message().is_empty() => CLUSTER_API.report_failure(&support.registry, None),
                 // The Cluster is created after the install.
                 Some(why) if why.message() == no_cluster && !support.has_nodes() => {
                     CLUSTER_API.notice(&support.registry, why.message());
@@ -138,6 +142,7 @@ fn check_cluster(name: &str, spec: &Result<Value, Failure>, address: &HostPort) 
     }
 }
 
+/// Writes the endpoint and the status to the control plane object, where they differ from `live`.
 async fn publish(
     api: &ManagementApi,
     name: &str,
@@ -150,14 +155,17 @@ async fn publish(
         merge_patch::<PilothouseControlPlane>(api, name, None, &patch).await?;
     }
 
-    // A newer CRD may have more fields.
-    if status.as_object().into_iter().flatten().any(|(field, value)| live.status[field] != *value) {
+    // Only our own fields are compared, because a newer CRD may have more.
+    let is_outdated =
+        status.as_object().into_iter().flatten().any(|(field, value)| live.status[field] != *value);
+    if is_outdated {
         merge_patch::<PilothouseControlPlane>(api, name, Some("status"), &json!({ "status": status }))
             .await?;
     }
     Ok(())
 }
 
+/// Returns the followed object, or why there is none. `if_absent` is the message for a missing one.
 fn found<K>(seen: Followed<K>, if_absent: &str) -> Result<Box<K>, Failure> {
     match seen {
         Followed::Present(object) => Ok(object),
@@ -167,7 +175,7 @@ fn found<K>(seen: Followed<K>, if_absent: &str) -> Result<Box<K>, Failure> {
 }
 
 fn describe(error: &ManagementError) -> Failure {
-    // A missing object is not an error, so the kind is missing.
+    // A missing object is `Followed::Absent`, so "not found" here means that its CRD is missing.
     let cause = if error.is_not_found() {
         "install Cluster API and the chart's cluster-api-crd.yaml".to_owned()
     } else {

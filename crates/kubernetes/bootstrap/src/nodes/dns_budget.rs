@@ -17,20 +17,26 @@ const MAX_OBJECT_BYTES: usize = 64 * 1024;
 /// Pods. The API server never evicts a Pod that has two budgets.
 pub(super) async fn would_block(client: &Client) -> kube::Result<bool> {
     let fields = Projection::new(&["spec.selector", "status.conditions.reason"], MAX_OBJECT_BYTES);
-    let mut blocks = false;
-    let mut check = |object: Projected| {
-        blocks |= object.items("/status/conditions").iter().any(|it| it["reason"] == "Unschedulable")
-            || selects_core_dns(&object.value["spec"]["selector"]);
-    };
 
+    let mut has_unschedulable_pod = false;
+    let mut check_pod = |pod: Projected| {
+        has_unschedulable_pod |=
+            pod.items("/status/conditions").iter().any(|it| it["reason"] == "Unschedulable");
+    };
     let without_node = ListParams::default().labels(&format!("k8s-app={KUBE_DNS}")).fields("spec.nodeName=");
+    Query::new(PODS, without_node, fields.clone()).page(client, &mut check_pod).await?;
+
+    let mut has_second_budget = false;
+    let mut check_budget = |budget: Projected| {
+        has_second_budget |= selects_core_dns(&budget.value["spec"]["selector"]);
+    };
     let other_budgets = ListParams::default().fields(&format!("metadata.name!={BUDGET}"));
-    for (path, selection) in [(PODS, without_node), (BUDGETS, other_budgets)] {
-        Query::new(path, selection, fields.clone()).page(client, &mut check).await?;
-    }
-    Ok(blocks)
+    Query::new(BUDGETS, other_budgets, fields).page(client, &mut check_budget).await?;
+
+    Ok(has_unschedulable_pod || has_second_budget)
 }
 
+/// Returns whether a budget with this selector covers CoreDNS. Without a selector, it covers no Pod.
 fn selects_core_dns(selector: &Value) -> bool {
     !selector.is_null() && selects(selector, Some(&json!({ "k8s-app": KUBE_DNS })))
 }

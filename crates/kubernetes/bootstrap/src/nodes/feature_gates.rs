@@ -53,7 +53,8 @@ pub(super) async fn check(
 }
 
 fn check_metrics(metrics: &str, version: Release, all: &[NodeGates]) -> Result<(), GateError> {
-    // The operator can turn either metric off with `--disabled-metrics`.
+    // The operator can turn either metric off with `--disabled-metrics`. The check that needs the
+    // metric is then skipped.
     if !metrics.contains(METRIC) {
         return Ok(());
     }
@@ -63,9 +64,9 @@ fn check_metrics(metrics: &str, version: Release, all: &[NodeGates]) -> Result<(
         return Err(GateError::OtherVersion(version));
     }
 
+    let is_known = |gate: &str| metrics.contains(&format!("{METRIC}{gate}\""));
     for program in all {
-        if let Some(gate) = program.gates.keys().find(|gate| !metrics.contains(&format!("{METRIC}{gate}\"")))
-        {
+        if let Some(gate) = program.gates.keys().find(|gate| !is_known(gate)) {
             return Err(GateError::Unknown { key: program.key, gate: gate.clone() });
         }
     }

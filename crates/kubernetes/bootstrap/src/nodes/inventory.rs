@@ -41,21 +41,20 @@ pub(super) fn next_inventory(
     let kubelets: BTreeMap<&str, &Node> =
         with_kubelet(nodes).map(|node| (node.name.as_str(), node)).collect();
 
+    let is_restored = epoch != recorded.epoch;
+    let has_unnamed = recorded.awaits_unnamed || (is_restored && may_have_lost_unnamed(&recorded, &kubelets));
+    let awaits_unnamed = has_unnamed && !forgets_missing;
+
+    // After a restore, each recorded machine is awaited until its Node is found to be intact.
     let mut awaited = recorded.awaited;
-    let mut awaits_unnamed = recorded.awaits_unnamed;
-    if epoch != recorded.epoch {
-        // A restore removes the newest Nodes first. If all named ones remain, the older ones do too.
-        let has_lost_nodes = recorded.joined.keys().any(|name| !kubelets.contains_key(name.as_str()));
-        awaits_unnamed |= recorded.is_truncated && (has_lost_nodes || recorded.joined.is_empty());
+    if is_restored {
         awaited.extend(recorded.joined);
     }
-
-    awaited.retain(|name, address| match kubelets.get(name.as_str()) {
-        // The recorder has yet to write the recorded address into the annotation.
-        Some(node) => address.is_some() && node.api_address != *address,
-        None => !forgets_missing,
+    awaited.retain(|name, address| {
+        is_still_awaited(kubelets.get(name.as_str()).copied(), address.as_deref(), forgets_missing)
     });
 
+    // The space that is left goes to the newest Nodes, because a restore removes those first.
     let mut current: Vec<&Node> =
         with_kubelet(nodes).filter(|node| !awaited.contains_key(&node.name)).collect();
     current.sort_by_key(|node| Reverse(node.created_at));
@@ -72,7 +71,33 @@ pub(super) fn next_inventory(
     }
 
     let is_truncated = joined.len() < current.len();
-    NodeInventory { epoch, joined, awaited, is_truncated, awaits_unnamed: awaits_unnamed && !forgets_missing }
+    NodeInventory { epoch, joined, awaited, is_truncated, awaits_unnamed }
+}
+
+/// Returns whether a restore may have removed Nodes for whose names `recorded` had no space.
+/// `kubelets` are the Nodes after the restore.
+fn may_have_lost_unnamed(recorded: &NodeInventory, kubelets: &BTreeMap<&str, &Node>) -> bool {
+    if !recorded.is_truncated {
+        return false;
+    }
+    // The awaited machines took all the space, so no named Node shows how far the restore went back.
+    if recorded.joined.is_empty() {
+        return true;
+    }
+
+    // A restore removes the newest Nodes first. If all named ones remain, the older ones do too.
+    recorded.joined.keys().any(|name| !kubelets.contains_key(name.as_str()))
+}
+
+/// Returns whether a machine has yet to recover from a restore. `node` is its current Node object.
+fn is_still_awaited(node: Option<&Node>, recorded_address: Option<&str>, forgets_missing: bool) -> bool {
+    match (node, recorded_address) {
+        (None, _) => !forgets_missing,
+        // The restore may have set the Node's address annotation back. The machine is awaited until
+        // `recorder.rs` has written the recorded address there again.
+        (Some(node), Some(recorded)) => node.api_address.as_deref() != Some(recorded),
+        (Some(_), None) => false,
+    }
 }
 
 /// Returns the names of the machines that have no Node object because of a restore.

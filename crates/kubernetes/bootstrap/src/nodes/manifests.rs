@@ -45,8 +45,16 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Timeout of a request to the API server. An admission webhook may take 30 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 
-/// For the hash of each applied text, the hash of the object's identity.
+/// Maps the hash of each applied definition to the hash of the identity of its object. An object
+/// can have several definitions.
 type Record = BTreeMap<String, String>;
+
+/// What a round could not apply.
+struct Failures {
+    problems: Vec<Failure>,
+    /// How many of the problems admission has caused.
+    denials: usize,
+}
 
 /// Why a round cannot apply any object.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +98,7 @@ impl ApplyError {
     }
 }
 
-/// The files that the last round has read. They outlast a sleep, unlike [`run`].
+/// The files that the last round has read. They outlast hibernation, which cancels [`run`].
 #[derive(Default)]
 pub(crate) struct ReadFiles {
     listing: RefCell<Listing>,
@@ -98,7 +106,8 @@ pub(crate) struct ReadFiles {
 }
 
 impl ReadFiles {
-    /// Returns whether the files of `sources` differ, for which sleeping API servers must wake.
+    /// Returns whether the files of `sources` have changed since the last round. Sleeping API
+    /// servers must then wake.
     pub(crate) fn have_changed(&self, sources: &[ManifestSource]) -> bool {
         *self.listing.borrow() != files::list(sources)
     }
@@ -136,13 +145,15 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
         let mut catalog = last_read.catalog.take();
         let result = round(support, &inputs, &managed, &mut catalog, &mut unrecorded).await;
 
-        // An unreadable file could define any object.
+        // The reconciler removes the fields of earlier manifests from the objects in
+        // `without_manifest`. An unreadable file could define any object, so the set is then empty.
         let is_complete = result.is_ok() && catalog.problems.is_empty();
         let undefined = if is_complete { without_manifest(&catalog, &managed) } else { BTreeSet::new() };
         shared.without_manifest.replace(undefined);
         last_read.catalog.replace(catalog);
 
-        let (problems, denials) = result.unwrap_or_else(|error| (vec![Failure::of(&error)], 0));
+        let Failures { problems, denials } =
+            result.unwrap_or_else(|error| Failures { problems: vec![Failure::of(&error)], denials: 0 });
         let check = if denials == problems.len() { checks::DENIED_MANIFESTS } else { checks::MANIFESTS };
         check.report_failure(&support.registry, summarize(&problems));
 
@@ -162,7 +173,8 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
         if new_address != *address {
             checks::MANIFESTS.pending(&support.registry, "applying the manifests with the new address");
         }
-        if problems.is_empty() || Instant::now() < until {
+        let has_ended_early = Instant::now() < until;
+        if problems.is_empty() || has_ended_early {
             backoff.reset();
         }
     }
@@ -184,20 +196,22 @@ fn summarize(problems: &[Failure]) -> Option<Failure> {
     Some(Failure::caused_by(cause, first_of(&[messages.join(" | ")], others.len() + 1)))
 }
 
-/// Returns the problems, and how many of them are denials by admission. `unrecorded` holds a record
-/// that could not be written.
+/// Applies the definitions that are due, and stores the new record. If that write fails,
+/// `unrecorded` takes the record to the next round, so that no object is applied twice.
 async fn round(
     support: &NodeSupport,
     inputs: &(Listing, Option<HostPort>),
     managed: &[Desired],
     catalog: &mut Catalog,
     unrecorded: &mut Option<Record>,
-) -> Result<(Vec<Failure>, usize), RoundError> {
+) -> Result<Failures, RoundError> {
     let client = &support.watching_client()?;
     let stored =
         read_record(client).await.map_err(|error| failed("read the record of applied manifests", error))?;
     let mut record = unrecorded.take().unwrap_or_else(|| stored.clone());
 
+    // Read the files again if they have changed, or if an earlier round has freed a body that is
+    // due.
     let needed = needed_names(catalog, &record, managed);
     let lacks_body = catalog.definitions.iter().any(|it| it.body.is_empty() && needed.contains(&it.name));
     if lacks_body || catalog.inputs.as_ref() != Some(inputs) {
@@ -224,7 +238,8 @@ async fn round(
         }
     }
 
-    // An object whose source is briefly unavailable must not be applied again when it returns.
+    // Forget removed definitions only after a round without problems. An object whose source is
+    // briefly unavailable must not be applied again when it returns.
     if problems.is_empty() {
         let present = hashes(catalog);
         record.retain(|hash, _| present.contains(hash));
@@ -247,19 +262,24 @@ async fn round(
             *unrecorded = Some(record);
         }
     }
-    Ok((problems, denials))
+    Ok(Failures { problems, denials })
 }
 
 fn hashes(catalog: &Catalog) -> BTreeSet<&String> {
     catalog.definitions.iter().map(|it| &it.hash).collect()
 }
 
-/// Returns the definitions that are new, or whose object has lost a definition or is `managed`.
+/// Returns the definitions that a round must visit: new ones, those whose object has lost another
+/// definition, and those of `managed` objects.
 fn due<'a>(catalog: &'a Catalog, record: &Record, managed: &[Desired]) -> Vec<&'a Definition> {
     let present = hashes(catalog);
-    let reduced: BTreeSet<&String> =
+    let with_lost_definition: BTreeSet<&String> =
         record.iter().filter(|(hash, _)| !present.contains(hash)).map(|(_, object)| object).collect();
-    let has_changed = |it: &Definition| record.get(&it.hash).is_none_or(|object| reduced.contains(object));
+
+    let has_changed = |definition: &Definition| match record.get(&definition.hash) {
+        Some(object) => with_lost_definition.contains(object),
+        None => true,
+    };
     catalog.definitions.iter().filter(|it| has_changed(it) || it.find_in(managed).is_some()).collect()
 }
 
@@ -272,9 +292,10 @@ fn record_path() -> String {
     object_path("v1", "secrets", "kube-system", RECORD)
 }
 
+/// Reads the record. A missing or damaged one counts as empty, so all objects are applied again.
 async fn read_record(client: &Client) -> kube::Result<Record> {
     let fields = Projection::new(&["data.applied"], MAX_RECORD_BYTES);
-    let secret = within(bounded::get(client, &record_path(), &fields)).await?;
+    let secret = with_timeout(bounded::get(client, &record_path(), &fields)).await?;
     let content = secret.and_then(|it| STANDARD.decode(it.text("/data/applied")).ok());
     Ok(content.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default())
 }
@@ -286,6 +307,7 @@ struct Applier<'a> {
     /// The objects for nodes, including those of disabled add-ons.
     managed: &'a [Desired],
     record: &'a mut Record,
+    /// The hashed identities of the objects that this round has already tried.
     visited: BTreeSet<String>,
 }
 
@@ -297,7 +319,7 @@ impl Applier<'_> {
         let action = format!("apply {kind} {name}");
         let failure = |error| failed(&action, error);
 
-        let resources = within(bounded::resources(client, api_version)).await.map_err(failure)?;
+        let resources = with_timeout(bounded::resources(client, api_version)).await.map_err(failure)?;
         let Some(resource) = resources.iter().find(|it| it["kind"] == *kind) else {
             return Err(ApplyError::UnknownKind { kind: kind.clone(), api_version: api_version.clone() });
         };
@@ -323,12 +345,14 @@ impl Applier<'_> {
         let body = document::combine(&parts)?;
         let is_secret = kind == "Secret" || parts.iter().any(|it| it.origin.is_secret);
 
+        // A manifest may add to the object of an enabled add-on, but not set fields that the
+        // reconciler would revert.
         let managed = definition.find_in(self.managed);
         let mut is_applied = recorded == current;
         if let Some(enabled) = managed
             && enabled.exists
         {
-            let conflicts = match within(reconcile::conflicts(client, enabled, &body)).await {
+            let conflicts = match with_timeout(reconcile::conflicts(client, enabled, &body)).await {
                 Ok(conflicts) => conflicts,
                 // Nothing needs a write, so a webhook that is down must not make the object fail.
                 Err(_) if is_applied => return Ok(()),
@@ -340,10 +364,11 @@ impl Applier<'_> {
                 return Err(ApplyError::Managed { fields, kind: kind.clone(), name: name.clone() });
             }
 
-            // A Pod without this manifest removes its fields, for example the old Pod during a rollout.
+            // A cluster-bootstrap without this manifest removes its fields, for example the old Pod
+            // during a rollout. The manifest must then be applied again.
             if is_applied && !conflicts.with_tenant {
                 let is_removed = reconcile::is_released(client, enabled, MANIFESTS_MANAGER);
-                is_applied = !within(is_removed).await.map_err(failure)?;
+                is_applied = !with_timeout(is_removed).await.map_err(failure)?;
             }
         }
 
@@ -353,7 +378,7 @@ impl Applier<'_> {
             && !disabled.exists
         {
             let is_released = reconcile::is_released(client, disabled, FIELD_MANAGER);
-            if !within(is_released).await.map_err(failure)? {
+            if !with_timeout(is_released).await.map_err(failure)? {
                 replaced = Some(disabled);
             }
         }
@@ -366,7 +391,7 @@ impl Applier<'_> {
         let write = async {
             send(client, &path, body).await?;
             let Some(add_on) = replaced else { return Ok(()) };
-            within(reconcile::release(client, add_on, FIELD_MANAGER)).await
+            with_timeout(reconcile::release(client, add_on, FIELD_MANAGER)).await
         };
         write.await.map_err(|error| rejected(&action, error, is_secret))?;
         tracing::info!(kind, namespace, name, "applied an object from a manifest");
@@ -394,11 +419,12 @@ fn rejected(action: &str, error: kube::Error, is_secret: bool) -> ApplyError {
     }
 }
 
+/// Writes an object with a forced server-side apply.
 async fn send(client: &Client, path: &str, body: String) -> kube::Result<()> {
     let url = format!("{path}?fieldManager={MANIFESTS_MANAGER}&{APPLY_OPTIONS}");
-    within(bounded::write(client, request(Method::PATCH, &url, APPLY, body)?)).await
+    with_timeout(bounded::write(client, request(Method::PATCH, &url, APPLY, body)?)).await
 }
 
-async fn within<T>(request: impl Future<Output = kube::Result<T>>) -> kube::Result<T> {
+async fn with_timeout<T>(request: impl Future<Output = kube::Result<T>>) -> kube::Result<T> {
     timeout(REQUEST_TIMEOUT, request).await.map_err(bounded::service_error)?
 }

@@ -84,8 +84,8 @@ impl<'a> NodeMonitor<'a> {
         loop {
             let started = Instant::now();
             let passed = timeout(PASS_TIMEOUT, self.pass()).await.unwrap_or(Err(PassError::Timeout));
-            // While many nodes join, spend at most half of the time on passes. A watch can also end
-            // at once.
+            // Rest as long as the pass took, up to 5 s, to limit the load while many nodes join.
+            // The minimum prevents a busy loop if the watch ends at once.
             sleep(started.elapsed().clamp(MIN_PAUSE / 4, MIN_PAUSE * 5)).await;
 
             let registry = &self.support.registry;
@@ -105,10 +105,12 @@ impl<'a> NodeMonitor<'a> {
             if nodes.is_none_or(|it| it.total == 0) {
                 self.clear_addon_problems();
             }
+            // Nodes are not watched, so only a pass notices that one has become ready.
             if nodes.is_some_and(|it| it.ready < it.total) {
                 pause = pause.min(MAX_PAUSE / 4);
             }
 
+            // After a failed pass or watch, this never resolves, so a failure cannot end the pause.
             let request_changed = async {
                 if let Ok((client, version)) = &passed
                     && bounded::next_change(client, REQUESTS, WatchParams::default(), version).await.is_ok()
@@ -147,6 +149,8 @@ impl<'a> NodeMonitor<'a> {
 
         let mut sample = Sample::default();
         let version = list(&client, SERVING_SIGNER, Sample::fields(), &mut |it| sample.add(it)).await?;
+        // With approval turned off, no request is checked or reported. The list only starts the
+        // watch.
         if !settings.nodes.serving_certificates.approve {
             sample = Sample::default();
         }
@@ -165,8 +169,8 @@ impl<'a> NodeMonitor<'a> {
             }
         }
 
-        // Without the record, machines could be missing unnoticed. The rotation then waits for a
-        // report.
+        // `None` means that the settings record is unread, so a restore could have removed Nodes
+        // unnoticed. There is then no report, and a CA rotation waits.
         let missing = self.recorder.update(&client, &nodes, epoch).await;
         let report = new_ca.zip(missing).map(|(ca, missing)| NodesOnOldAuthority {
             new_authority: ca.clone(),
@@ -227,6 +231,7 @@ impl<'a> NodeMonitor<'a> {
         let mut first_joining = None;
         let mut add = |mut node: Node| {
             claims.reduce(&mut node, pending);
+            // Only two messages are reported, so the Nodes need not hold theirs in memory.
             let message = std::mem::take(&mut node.message);
             if !node.ready {
                 let first = if node.is_new(now) { &mut first_joining } else { &mut first_unready };
@@ -253,6 +258,7 @@ impl<'a> NodeMonitor<'a> {
         Ok((nodes, inventory::epoch(&version)))
     }
 
+    /// Checks a request against the policy for serving certificates.
     fn check(&self, request: &Request, nodes: &[Node]) -> Result<(), NotApproved> {
         let NodeSupport { network, settings, join, tunnel, reserved_names, .. } = self.support;
         let (Some(join), Some(tunnel)) = (join.hosts(), tunnel.hosts()) else {
@@ -265,8 +271,8 @@ impl<'a> NodeMonitor<'a> {
         policy.check(request, nodes).map_err(NotApproved::Policy)
     }
 
-    /// Reports kubelets that are newer than the control plane. Neither kubeadm nor the API server
-    /// stops a kubelet that is one minor version ahead.
+    /// Reports kubelets that are newer than the control plane, and returns the Events for their
+    /// Nodes. Neither kubeadm nor the API server stops a kubelet that is one minor version ahead.
     fn check_versions(&self, nodes: &[Node]) -> Vec<Warning> {
         let Some(version) = self.shared.version.get() else { return Vec::new() };
         let message = |nodes: &str| {

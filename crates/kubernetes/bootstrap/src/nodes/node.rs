@@ -34,7 +34,8 @@ pub(crate) struct Node {
     pub(crate) uid: String,
     pub(crate) ready: bool,
     pub(crate) created_at: Option<OffsetDateTime>,
-    /// When the Node was created. `None` while no kubelet reports its status.
+    /// Like `created_at`, but `None` while no kubelet reports the status. A dead Node thus never
+    /// counts as new.
     pub(crate) joined_at: Option<OffsetDateTime>,
     pub(crate) has_guard_taint: bool,
     /// The message of its `Ready` condition.
@@ -131,6 +132,7 @@ impl Node {
         self.kubelet.is_some_and(|kubelet| kubelet >= control_plane.next_minor())
     }
 
+    /// Returns whether a kubelet has joined, and its Node does not yet say at which address.
     pub(crate) fn needs_address_annotation(&self) -> bool {
         self.kubelet.is_some() && self.api_address.is_none()
     }
@@ -149,10 +151,12 @@ pub(crate) fn names<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
 /// Like [`names`], for nodes of which only the name is known.
 pub(crate) fn list_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: Vec<&str> = names.into_iter().collect();
-    match names.split_at_checked(MAX_NAMED) {
-        Some((first, others @ [_, ..])) => format!("{} and {} more", first.join(", "), others.len()),
-        _ => names.join(", "),
+    if names.len() <= MAX_NAMED {
+        return names.join(", ");
     }
+
+    let (first, others) = names.split_at(MAX_NAMED);
+    format!("{} and {} more", first.join(", "), others.len())
 }
 
 #[cfg(test)]

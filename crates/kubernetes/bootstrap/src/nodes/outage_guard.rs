@@ -21,7 +21,7 @@ use net::tls::TlsError;
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use self::planner::{Lease, Planner};
+use self::planner::{Lease, Planner, TaintChange};
 use super::node::{self, MAX_NODES, Node};
 use super::support::{NodeSupport, Shared};
 use crate::bounded::{self, Projected, Projection, Query, RequestError, failed};
@@ -66,13 +66,23 @@ struct Guard<'a> {
     support: &'a NodeSupport,
     shared: &'a Shared,
     planner: Planner,
+    /// When the Leases were last read, or else when the guard started.
     observed: Instant,
+    /// When the API's address was last probed.
     probed: Option<Instant>,
+    /// The names of the ready Nodes.
     ready: BTreeSet<String>,
+    /// The names of the Nodes that have the guard's taint.
     tainted: BTreeSet<String>,
-    /// When `ready` was read, and which nodes were unresponsive then.
-    listed: Option<(Instant, Vec<String>)>,
+    listed: Option<NodeListing>,
     is_guarding: bool,
+}
+
+/// The circumstances of the last list of Nodes.
+struct NodeListing {
+    at: Instant,
+    /// The nodes that were unresponsive then.
+    unresponsive: Vec<String>,
 }
 
 /// Runs forever, unless the guard is off. The future can be dropped at any time.
@@ -90,6 +100,7 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
         is_guarding: false,
     };
 
+    // A duration of zero turns the guard off. Only its earlier taints are left to remove.
     if support.settings.nodes.outage_guard.0.is_zero() {
         while !matches!(timeout(POLL_TIMEOUT, guard.remove_taints()).await, Ok(Ok(true))) {
             sleep(IDLE_INTERVAL).await;
@@ -101,7 +112,7 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
         let started = Instant::now();
         let result = timeout(POLL_TIMEOUT, guard.poll()).await.unwrap_or(Err(PollError::Timeout));
 
-        // Until the first response, the reconcile loop reports the API server.
+        // While the API server starts, the reconcile loop already reports that it does not respond.
         let is_reported = guard.observed > began || began.elapsed() > IDLE_INTERVAL;
         let failure = match &result {
             Err(error) if is_reported => Some(Failure::of(error).context("the outage guard fails")),
@@ -109,6 +120,8 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
         };
         checks::OUTAGE_GUARD.report_failure(&support.registry, failure);
 
+        // A failed poll may have renewed no Lease, so the status must not count any Node as
+        // guarded.
         if result.is_err() {
             support.registry.signal(|signals| {
                 if let Some(outage) = &mut signals.node_outage {
@@ -122,7 +135,8 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
 }
 
 impl Guard<'_> {
-    /// Returns the time until the next poll.
+    /// Reads the Leases, renews those that the planner chooses, and updates the taints. Returns the
+    /// time until the next poll.
     async fn poll(&mut self) -> Result<Duration, PollError> {
         let client = &self.support.client(None)?;
         let leases = list_leases(client).await?;
@@ -130,7 +144,8 @@ impl Guard<'_> {
         let previous = std::mem::replace(&mut self.observed, Instant::now());
         self.planner.observe(leases, previous.elapsed());
 
-        // A list of Nodes that outlasts the poll must not stop the renewals of a running guard.
+        // Listing the Nodes can outlast the poll. A running guard therefore renews the Leases
+        // first.
         let was_guarding = self.is_guarding;
         let mut listed = if was_guarding { Ok(()) } else { self.refresh_nodes(client).await };
 
@@ -164,6 +179,8 @@ impl Guard<'_> {
         Ok(interval)
     }
 
+    /// If a probe is due, tells the planner whether all addresses that the nodes use accept a new
+    /// connection. Without recorded addresses, the join address is probed.
     async fn probe_address(&mut self) {
         if !self.planner.needs_probe(self.probed.map_or(Duration::MAX, |at| at.elapsed())) {
             return;
@@ -190,7 +207,7 @@ impl Guard<'_> {
     /// Adds and removes the planned taints, and only logs failures. The taint is only a preference,
     /// so a failure is no failure of the guard.
     async fn update_taints(&mut self, client: &Client) {
-        let write = |(name, is_tainted): (String, bool)| async move {
+        let write = |TaintChange { name, is_tainted }: TaintChange| async move {
             (taint::set(client, &name, is_tainted).await, name, is_tainted)
         };
         let changes = self.planner.taint_changes(&self.tainted);
@@ -200,6 +217,7 @@ impl Guard<'_> {
             match result {
                 Ok(true) if is_tainted => _ = self.tainted.insert(name),
                 Ok(true) => _ = self.tainted.remove(&name),
+                // The Node has changed meanwhile. The next poll tries again.
                 Ok(false) => {}
                 Err(error) => tracing::debug!("{error}"),
             }
@@ -214,8 +232,8 @@ impl Guard<'_> {
         Ok(self.tainted.is_empty())
     }
 
-    /// Nodes are much larger than Leases, so they are read only at the start and while heartbeats
-    /// are missing.
+    /// Updates `ready` and `tainted`. Nodes are much larger than Leases, so they are read only at
+    /// the start and while heartbeats are missing.
     async fn refresh_nodes(&mut self, client: &Client) -> Result<(), node::ListError> {
         let unresponsive: Vec<String> = self.planner.unresponsive().cloned().collect();
         if self.is_listing_current(&unresponsive) {
@@ -234,25 +252,26 @@ impl Guard<'_> {
         };
         node::list(client, &mut add).await?;
 
+        // Wake the node monitor, whose report of the ready Nodes may be outdated.
         if ready != self.ready || unresponsive.is_empty() {
             self.shared.changed.notify_one();
         }
 
         self.ready = ready;
         self.tainted = tainted;
-        self.listed = Some((Instant::now(), unresponsive));
+        self.listed = Some(NodeListing { at: Instant::now(), unresponsive });
         Ok(())
     }
 
     /// Whether the last list of Nodes still applies, now that these nodes are `unresponsive`.
     fn is_listing_current(&self, unresponsive: &[String]) -> bool {
-        let Some((listed_at, unresponsive_then)) = &self.listed else { return false };
-        if unresponsive != unresponsive_then.as_slice() {
+        let Some(listed) = &self.listed else { return false };
+        if unresponsive != listed.unresponsive.as_slice() {
             return false;
         }
 
         let may_become_unready = unresponsive.iter().any(|name| self.ready.contains(name));
-        !may_become_unready || listed_at.elapsed() < NODES_INTERVAL
+        !may_become_unready || listed.at.elapsed() < NODES_INTERVAL
     }
 }
 
@@ -279,6 +298,7 @@ async fn list_leases(client: &Client) -> Result<BTreeMap<String, Lease>, PollErr
     Ok(leases)
 }
 
+/// Returns `None` for a Lease without a renewal time or a duration, which the guard ignores.
 fn parse(object: &Projected, now: Timestamp) -> Option<Lease> {
     let renewed: Timestamp = object.text("/spec/renewTime").parse().ok()?;
     let annotation = object.value["metadata"]["annotations"][GUARDED_FOR].as_str().unwrap_or_default();

@@ -26,7 +26,9 @@ const MAX_NAMES: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct Sample {
+    /// Hashes the user names. Each sample has another seed, and so prefers other users.
     order: RandomState,
+    /// The newest requests of the users with the lowest hashes.
     by_user: BTreeMap<u64, Vec<Projected>>,
     /// The number of all pending requests.
     pub(super) count: usize,
@@ -35,13 +37,15 @@ pub(super) struct Sample {
 /// A request's object, and its content or the reason why it has none.
 pub(super) type Pending = (Projected, Result<Request, InvalidRequest>);
 
-/// Reduces the addresses of Nodes to those that decide about some requests.
+/// The names and addresses that the pending requests ask for. The policy needs no other address of
+/// a Node, so the others need not stay in memory.
 pub(super) struct Claims(BTreeMap<String, Claim>);
 
 #[derive(Default)]
 struct Claim {
     /// Indexes of the requests that have the name.
     requests: Vec<usize>,
+    /// How many ready Nodes have listed the name so far.
     ready_nodes: usize,
 }
 
@@ -55,6 +59,8 @@ impl Sample {
         Projection::new(&paths, MAX_REQUEST_BYTES)
     }
 
+    /// Counts a pending request, and may take it into the sample. A request with any condition is
+    /// already decided.
     pub(super) fn add(&mut self, request: Projected) {
         if !request.items("/status/conditions").is_empty() {
             return;
@@ -72,6 +78,7 @@ impl Sample {
         }
     }
 
+    /// Parses the sampled requests, until they have [`MAX_NAMES`] names together.
     pub(super) fn parse(self) -> Vec<Pending> {
         let mut pending = Vec::new();
         let mut names = 0;
@@ -95,6 +102,7 @@ fn content(object: &Projected) -> Result<Request, InvalidRequest> {
 
     let texts =
         |pointer| object.items(pointer).iter().filter_map(|it| Some(it.as_str()?.to_owned())).collect();
+    // Invalid base64 gives an empty text, which the parser rejects as malformed.
     let pem = STANDARD.decode(object.text("/spec/request")).unwrap_or_default();
     Ok(Request {
         user: object.text("/spec/username").to_owned(),
@@ -115,8 +123,10 @@ impl Claims {
         Self(claims)
     }
 
-    /// Keeps an address for the node that requests it, and for two ready nodes. If the address is
-    /// disputed, one of those is not the requester.
+    /// Removes the addresses of `node` that the policy does not need. A requested address stays
+    /// with the node that requests it, and with the first two ready nodes that list it. At least
+    /// one of those two is not the requester, which is enough to show that another node has the
+    /// address.
     pub(super) fn reduce(&mut self, node: &mut Node, pending: &[Pending]) {
         let user = format!("{NODE_USER_PREFIX}{}", node.name);
         let addresses: BTreeSet<String> = node.addresses.iter().map(|it| normalized(it)).collect();

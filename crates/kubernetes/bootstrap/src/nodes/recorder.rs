@@ -52,6 +52,7 @@ impl<'a> Recorder<'a> {
         nodes: &[Node],
         epoch: u64,
     ) -> Option<Vec<String>> {
+        // A control plane without a settings record knows of no missing Nodes.
         let Some(record) = &self.support.settings_record else { return Some(Vec::new()) };
 
         let next = self.cached.as_ref().map(|cached| self.next(cached, nodes, epoch));
@@ -92,6 +93,7 @@ impl<'a> Recorder<'a> {
         self.support.registry.problem(CHECK, problem);
     }
 
+    /// Returns `stored` with the parts that cluster-bootstrap owns brought up to date.
     fn next(&self, stored: &RecordedSettings, nodes: &[Node], epoch: u64) -> RecordedSettings {
         let NodeSupport { network, settings, .. } = self.support;
         let inputs = Inputs {
@@ -110,17 +112,21 @@ impl<'a> Recorder<'a> {
         }
     }
 
-    /// Returns the stored record, or `None` after a failure.
+    /// Updates the stored record, and returns it. Returns `None` if there is no record yet, or
+    /// after a conflict or a failure.
     async fn write(&self, record: &SettingsWriter, nodes: &[Node], epoch: u64) -> Option<RecordedSettings> {
         let mut result = None;
         let update = |stored: Option<RecordedSettings>| {
             let stored = stored?;
-            result = Some(self.next(&stored, nodes, epoch));
-            result.clone().filter(|next| *next != stored)
+            let next = self.next(&stored, nodes, epoch);
+            result = Some(next.clone());
+            // `None` skips the write.
+            if next == stored { None } else { Some(next) }
         };
 
         match record.try_update(update).await {
             Ok(Update::Written | Update::Skipped) => return result,
+            // The node monitor then starts another pass, which tries again.
             Ok(Update::Conflict) => self.shared.changed.notify_one(),
             // The writer has reported the problem.
             Err(_) => {}
@@ -181,6 +187,7 @@ fn nodes_are_missing(missing: &[String], epoch: u64) -> Problem {
 /// Returns the problem for a removed address that nodes still use. The certificate authority keeps
 /// the name in the certificates, so this change is not applied.
 fn address_is_used(address: &str, nodes: &[Node], missing: &[String]) -> Problem {
+    // A Node without an annotation, and a missing one, may use any address.
     let uses_it =
         |node: &&Node| node.needs_address_annotation() || node.api_address.as_deref() == Some(address);
     let users = nodes.iter().filter(uses_it).map(|node| &node.name).chain(missing);

@@ -104,7 +104,8 @@ impl Policy<'_> {
     fn check_host_name(&self, requested: &str, node: &str) -> Result<(), Objection> {
         // DHCP and OpenStack give names with a trailing dot, and vSphere names with underscores.
         let host = requested.strip_suffix('.').unwrap_or(requested);
-        if !host.replace('_', "x").split('.').all(is_dns_label) || host.parse::<IpAddr>().is_ok() {
+        let has_valid_labels = host.replace('_', "x").split('.').all(is_dns_label);
+        if !has_valid_labels || host.parse::<IpAddr>().is_ok() {
             return Err(Objection::InvalidName(host.to_owned()));
         }
 
@@ -116,12 +117,18 @@ impl Policy<'_> {
             return Err(Objection::InsideCluster(name));
         }
 
-        let suffixes = &self.settings.allowed_dns_suffixes;
-        let is_short_name = node.split('.').next() == Some(host);
-        if !(suffixes.is_empty() || is_short_name || suffixes.iter().any(|suffix| is_within(host, suffix))) {
+        if !self.has_allowed_suffix(host, node) {
             return Err(Objection::NotAllowed(name, "allowedDNSSuffixes"));
         }
         Ok(())
+    }
+
+    /// Returns whether `allowedDNSSuffixes` permits `host`. An empty list permits every name, and a
+    /// node may always have the first label of its own name.
+    fn has_allowed_suffix(&self, host: &str, node: &str) -> bool {
+        let suffixes = &self.settings.allowed_dns_suffixes;
+        let is_short_name = node.split('.').next() == Some(host);
+        suffixes.is_empty() || is_short_name || suffixes.iter().any(|suffix| is_within(host, suffix))
     }
 
     /// Returns whether a name of the control plane covers `host`: directly, as a wildcard, or as its
@@ -164,7 +171,8 @@ impl Policy<'_> {
         }
 
         let allowed = &self.settings.allowed_cidrs;
-        if !(allowed.is_empty() || allowed.iter().any(|subnet| subnet.contains(&address))) {
+        let is_allowed = allowed.is_empty() || allowed.iter().any(|subnet| subnet.contains(&address));
+        if !is_allowed {
             return Err(Objection::NotAllowed(name, "allowedCIDRs"));
         }
         Ok(())

@@ -48,6 +48,7 @@ impl SigningRequest {
         let blocks: Vec<Pem> =
             Pem::iter_from_buffer(pem).collect::<Result<_, _>>().map_err(|_| InvalidRequest::Malformed)?;
         let [block] = blocks.as_slice() else { return Err(InvalidRequest::Malformed) };
+        // No bytes may follow the request.
         let Ok(([], request)) = X509CertificationRequest::from_der(&block.contents) else {
             return Err(InvalidRequest::Malformed);
         };
@@ -57,11 +58,13 @@ impl SigningRequest {
         let subject = &info.subject;
         let common_name = subject.iter_common_name().next().and_then(|name| name.as_str().ok());
         let organization = subject.iter_organization().next().and_then(|name| name.as_str().ok());
-        let (Some(common_name), Some(organization), 2) =
-            (common_name, organization, subject.iter_attributes().count())
-        else {
+        let (Some(common_name), Some(organization)) = (common_name, organization) else {
             return Err(InvalidRequest::Subject);
         };
+        let has_other_attributes = subject.iter_attributes().count() != 2;
+        if has_other_attributes {
+            return Err(InvalidRequest::Subject);
+        }
 
         let extensions = match info.attributes() {
             [] => &[][..],
@@ -85,6 +88,7 @@ impl SigningRequest {
     }
 }
 
+/// Returns a DNS name or an IP address, and `None` for any other kind of name.
 fn name(name: &GeneralName<'_>) -> Option<SubjectAltName> {
     match *name {
         GeneralName::DNSName(name) => Some(SubjectAltName::Dns(name.to_ascii_lowercase())),

@@ -126,9 +126,11 @@ pub(crate) struct NodeSupport {
 pub(crate) struct Shared {
     /// The version that all API servers have reached.
     pub(crate) version: Cell<Option<Release>>,
-    /// Notified when the version, the CA bundle or the join address changes.
+    /// Starts a pass of the node monitor, for example after a change of the version, the CA bundle
+    /// or the join address.
     pub(crate) changed: Notify,
-    /// The CA bundle that is known to be in cluster-info.
+    /// The CA bundle that is known to be in cluster-info. Empty until cluster-info is first
+    /// published.
     pub(crate) published_bundle: RefCell<String>,
     /// The address for nodes, once the API servers' certificate covers it.
     pub(crate) join_address: RefCell<Option<HostPort>>,
@@ -184,7 +186,8 @@ struct Variables {
     version: Release,
     bundle: String,
     pod_bundle_hash: String,
-    addresses: [Option<HostPort>; 2],
+    join_address: Option<HostPort>,
+    tunnel_address: Option<HostPort>,
     dns_budget_blocks: bool,
     without_manifest: BTreeSet<String>,
 }
@@ -207,10 +210,12 @@ struct RoundState {
     dns_budget_blocks: bool,
     /// The objects of the last round.
     objects: Vec<Desired>,
+    /// The inputs from which `objects` were built.
     rendered_from: Option<Variables>,
-    /// Whether that round succeeded, and no object has changed since.
+    /// Whether the last round has applied `objects`, and none has changed since.
     is_applied: bool,
-    /// The watches from before that round, until they are started.
+    /// Where to watch for changes to `objects`. A round that applies them sets it, and the loop
+    /// then takes it.
     drift: Option<Drift>,
     /// When the add-ons are checked next. `None` means at once.
     addons_due: Option<Instant>,
@@ -240,6 +245,7 @@ impl NodeSupport {
         let reconciler = Reconciler::new(self.server.clone(), self.identity.clone());
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
         let mut state = RoundState::default();
+        // This stays pending until a round has set up watches.
         let mut object_changed = Box::pin(Fuse::terminated());
 
         loop {
@@ -255,7 +261,9 @@ impl NodeSupport {
                 }
             };
 
-            if state.drift.is_some() || shared.object_rounds.get() == 0 {
+            // The manifests wait for the first round, even if it had nothing to apply.
+            let has_compared_objects = state.drift.is_some();
+            if has_compared_objects || shared.object_rounds.get() == 0 {
                 shared.objects.replace(state.objects.clone());
                 shared.object_rounds.update(|rounds| rounds + 1);
             }
@@ -286,6 +294,7 @@ impl NodeSupport {
         let result = with_timeout(check).await;
         let webhooks = with_timeout(Box::pin(async {
             let client = self.client(None)?;
+            // An unknown version counts as an old one, for which more requests are checked.
             let minor = shared.version.get().map_or(0, Release::minor);
             let found = tunnel_webhooks::check(&client, &state.objects, minor).await;
             Ok(found.map_err(|error| failed("check the admission webhooks", error))?)
@@ -336,6 +345,7 @@ impl NodeSupport {
         }
         state.bundle = bundle;
 
+        // Without an address for nodes or a tunnel, there is nothing to apply.
         if !self.join.is_configured() && !self.tunnel.is_configured() {
             return Ok(());
         }
@@ -349,6 +359,7 @@ impl NodeSupport {
 
         let gates = self.withhold_unknown_gates(version, state).await;
 
+        // An address that has failed counts as unknown here, which leaves its objects alone.
         let inputs = NodeObjects {
             cluster_name: &self.cluster_name,
             network: &self.network,
@@ -366,7 +377,8 @@ impl NodeSupport {
             version,
             bundle: state.bundle.clone(),
             pod_bundle_hash: state.pod_bundle_hash.clone(),
-            addresses: [inputs.join_address.clone(), inputs.tunnel_address.clone()],
+            join_address: inputs.join_address.clone(),
+            tunnel_address: inputs.tunnel_address.clone(),
             dns_budget_blocks: state.dns_budget_blocks,
             without_manifest: shared.without_manifest.borrow().clone(),
         });
@@ -437,7 +449,8 @@ impl NodeSupport {
         }
     }
 
-    /// Reads the bundle for Pods until it has caught up with this process's own.
+    /// Updates the hash of the CA bundle that Pods get. No request is needed once that bundle
+    /// equals this process's own.
     async fn update_pod_bundle_hash(&self, state: &mut RoundState) -> Result<(), RoundError> {
         if state.pod_bundle_hash != bundle_hash(&state.bundle) {
             let pod_bundle = with_timeout(self.pod_bundle(&state.bundle)).await?;
@@ -504,6 +517,8 @@ impl NodeSupport {
         watching_client(&self.server, &self.identity)
     }
 
+    /// Returns a client for the API server. With `server_name`, the certificate is verified for
+    /// that name.
     pub(super) fn client(&self, server_name: Option<&str>) -> Result<kube::Client, TlsError> {
         kubernetes_client(&self.server, server_name, &self.identity)
     }
@@ -536,7 +551,8 @@ async fn apply_objects(
     Ok(())
 }
 
-/// Summarizes `count` problems, of which `problems` are the first.
+/// Returns the first of `problems`, and says how many more there are among `count`. Returns an
+/// empty string if there are none.
 pub(super) fn first_of(problems: &[String], count: usize) -> String {
     match problems.first() {
         Some(first) if count > 1 => format!("{first} (and {} more)", count - 1),
@@ -548,7 +564,8 @@ async fn with_timeout<T>(lookup: impl Future<Output = Result<T, RoundError>>) ->
     timeout(LOOKUP_TIMEOUT, lookup).await.unwrap_or(Err(RoundError::Timeout))
 }
 
-/// Hashes the CAs, so that neither PEM formatting nor the parents that only Pods get count.
+/// Hashes the CAs of a bundle. The hash ignores PEM formatting, and the parent CAs that only the
+/// bundle for Pods has.
 fn bundle_hash(bundle: &str) -> String {
     short_hash(&fingerprints_without_parents(bundle.as_bytes()).unwrap_or_default().concat())
 }

@@ -14,8 +14,16 @@ use crate::reconcile::desired::{Desired, Resource};
 
 pub(super) const CHECK: &str = "tunnelWebhooks";
 
+/// A webhook that can keep new agents from connecting.
+struct Blocker {
+    /// Names the webhook, and the resource that it blocks.
+    cause: String,
+    /// The kubectl command that exempts the agents from it.
+    command: String,
+}
+
 /// Returns the problem of the first such webhook, if `objects` include the agents. `minor` is the
-/// Kubernetes version.
+/// minor version of Kubernetes.
 pub(super) async fn check(client: &Client, objects: &[Desired], minor: u32) -> kube::Result<Option<Problem>> {
     let agents =
         objects.iter().find(|it| it.exists && it.resource == Resource::DaemonSet && it.name == AGENT);
@@ -28,7 +36,7 @@ pub(super) async fn check(client: &Client, objects: &[Desired], minor: u32) -> k
 
     let pod_labels = &agents.body["spec"]["template"]["metadata"]["labels"];
     let requests = matching::requests(&namespace.value["metadata"]["labels"], pod_labels, minor);
-    let Some((cause, command)) = first_webhook(client, &requests).await? else { return Ok(None) };
+    let Some(Blocker { cause, command }) = first_webhook(client, &requests).await? else { return Ok(None) };
 
     let live = bounded::get(client, &agents.path(), &fields).await?;
     let ready = live.and_then(|it| it.value["status"]["numberReady"].as_u64()).unwrap_or(0);
@@ -48,7 +56,7 @@ pub(super) async fn check(client: &Client, objects: &[Desired], minor: u32) -> k
     )))
 }
 
-async fn first_webhook(client: &Client, requests: &[Request<'_>]) -> kube::Result<Option<(String, String)>> {
+async fn first_webhook(client: &Client, requests: &[Request<'_>]) -> kube::Result<Option<Blocker>> {
     let mut first = None;
     let mut inspect = |webhook: &Webhook<'_>| {
         if first.is_none() {
@@ -59,10 +67,11 @@ async fn first_webhook(client: &Client, requests: &[Request<'_>]) -> kube::Resul
     Ok(first)
 }
 
-/// Returns a description of the webhook, and the command that exempts `requests` from it.
-fn describe_if_blocking(webhook: &Webhook<'_>, requests: &[Request<'_>]) -> Option<(String, String)> {
+/// Returns `None` if the webhook blocks none of the `requests`, or if its names are not safe to
+/// print in a command.
+fn describe_if_blocking(webhook: &Webhook<'_>, requests: &[Request<'_>]) -> Option<Blocker> {
     let resource = requests.iter().find(|it| matching::blocks(webhook.entry, it))?.resource;
     let name = webhook.entry["name"].as_str()?;
     let command = matching::exemption_command(webhook.kind, webhook.configuration, name)?;
-    Some((format!("webhook {name} fails closed for the agents' {resource}"), command))
+    Some(Blocker { cause: format!("webhook {name} fails closed for the agents' {resource}"), command })
 }

@@ -41,6 +41,7 @@ pub(super) fn used_settings(
         join_address.or(earlier_address)
     };
 
+    // A tenant can write the annotation, so only a configured or recorded address counts.
     let address_of = |node: &Node| {
         let address = node.api_address.as_deref().or(default_address)?;
         let is_known = [join_address, earlier_address].contains(&Some(address))
@@ -64,6 +65,7 @@ pub(super) fn used_settings(
     addresses.extend(inventory.awaited.values().flatten().cloned());
     addresses.extend(retained.iter().flat_map(|settings| &settings.addresses).cloned());
 
+    // A list of ranges has up to two positions, one for each IP family.
     let range_at = |position| used_range(nodes, retained, &network.pod_subnets, position);
     Some(NodeSettings {
         dns_domain: network.dns_domain.clone(),
@@ -83,7 +85,8 @@ fn used_range(
     subnets: &[IpNet],
     position: usize,
 ) -> Option<IpNet> {
-    // Without subnets, every range counts, because allocation can be turned on again.
+    // A range outside the configured subnet is ignored. Without subnets, every range counts,
+    // because allocation can be turned on again.
     let counts =
         |range: &IpNet| subnets.is_empty() || subnets.get(position).is_some_and(|it| it.contains(range));
     let lists =

@@ -79,7 +79,8 @@ impl Request<'_> {
             && any_covers(&rule["apiGroups"], self.group)
             && any_covers(&rule["apiVersions"], "v1")
             && rule["scope"].as_str().is_none_or(|it| covers(it, scope))
-            && resources.any(|(first, second)| covers(first, resource) && covers(second, subresource))
+            && resources
+                .any(|(pattern, subpattern)| covers(pattern, resource) && covers(subpattern, subresource))
     }
 }
 
@@ -91,6 +92,7 @@ fn any_covers(patterns: &Value, name: &str) -> bool {
     items(patterns).iter().filter_map(Value::as_str).any(|it| covers(it, name))
 }
 
+/// Splits `pods/binding` into the resource and the subresource, which is empty if there is none.
 fn split(resource: &str) -> (&str, &str) {
     resource.split_once('/').unwrap_or((resource, ""))
 }

@@ -37,14 +37,15 @@ pub(super) async fn run(support: &NodeSupport) {
     }
 }
 
-/// Returns whether a permission is missing.
+/// Reports a permission that the controllers lack. Returns whether one was found.
 async fn check_roles(support: &NodeSupport, client: &Client) -> bool {
     let Some(denial) = result_of(permissions::first_denial(client)).await else { return false };
     checks::CONTROLLER_ROLES.report(&support.registry, denial.as_deref().unwrap_or_default());
     denial.is_some()
 }
 
-/// Returns whether a webhook is a fault.
+/// Reports a webhook that fails for new Pods. Returns whether that is a fault, and not only a
+/// notice.
 async fn check_webhooks(support: &NodeSupport, client: &Client) -> bool {
     let registry = &support.registry;
     let Some(result) = result_of(admission::probe(client)).await else { return false };
@@ -71,7 +72,7 @@ fn has_settled_node(signals: &Signals) -> bool {
     signals.nodes.is_some_and(|nodes| nodes.ready > 0 && nodes.total > signals.new_nodes)
 }
 
-/// Returns `None` if the API itself fails, which other checks report.
+/// Runs a check with a timeout. Returns `None` if the API itself fails, which other checks report.
 async fn result_of<T>(check: impl Future<Output = kube::Result<T>>) -> Option<T> {
     let result = timeout(TIMEOUT, Box::pin(check)).await.ok()?;
     if let Err(error) = &result {

@@ -139,6 +139,8 @@ impl Desired {
     }
 }
 
+/// Returns an object that must exist, with Pilothouse's label. `rest` has its top-level fields
+/// other than apiVersion, kind and metadata.
 pub(crate) fn object(
     resource: Resource,
     namespace: Option<&'static str>,
@@ -172,7 +174,7 @@ pub(crate) const KUBE_SYSTEM: Option<&str> = Some("kube-system");
 
 pub(crate) fn yaml(document: &Value) -> String {
     let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
-    // JSON is valid YAML.
+    // If serialization fails, JSON serves as well, because it is valid YAML.
     serde_saphyr::to_string_with_options(document, options).unwrap_or_else(|_| document.to_string())
 }
 

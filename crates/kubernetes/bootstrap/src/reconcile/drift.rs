@@ -18,7 +18,8 @@ use crate::bounded::{self, Projection, Query, api_path};
 /// watch after 290 s.
 const RESYNC_INTERVAL: Duration = Duration::from_mins(4);
 
-/// The watches that cover a list of objects. `None` if they cannot be started.
+/// The watches that cover a list of objects. `None` if they cannot be started, in which case
+/// [`Drift::wait`] resolves at once.
 #[derive(Debug, Default)]
 pub(crate) struct Drift(Option<Vec<Watch>>);
 
@@ -53,7 +54,8 @@ impl Scope {
 }
 
 impl Drift {
-    /// Call this before the round, so that no change during the round is missed.
+    /// Reads the resource versions from which to watch `list`. Call this before the round, so that
+    /// no change during the round is missed.
     pub(crate) async fn from_now(reconciler: &Reconciler, list: &[Desired]) -> Self {
         // The round reports why a request fails.
         let Ok(client) = reconciler.client() else { return Self(None) };
@@ -61,7 +63,8 @@ impl Drift {
         let scopes: BTreeSet<Scope> = list.iter().map(Scope::of).collect();
         let mut watches = Vec::new();
         for Scope { path, by_name } in scopes {
-            // The API server answers from its cache. A cache that is behind causes one needless round.
+            // No object has the name `-`, so this list returns only a resource version. The API
+            // server answers from its cache. A cache that is behind causes one needless round.
             let nothing = ListParams::default().fields("metadata.name=-").match_any();
             let mut query = Query::new(&path, nothing, Projection::new(&[], 0));
             let Ok(version) = query.page(&client, &mut drop).await else { return Self(None) };

@@ -40,11 +40,13 @@ fn is_within(path: &str, field: &str) -> bool {
     path.strip_prefix(field).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
-/// Also removes the maps that become empty, because applying one would claim it.
+/// Removes the field at `path`, which has no leading dot. Also removes the maps that become empty,
+/// because applying an empty map would make Pilothouse its manager.
 fn remove(value: &mut Value, path: &str) {
     let Some(fields) = value.as_object_mut() else { return };
     let Some((name, rest)) = path.split_once('.') else { return drop(fields.remove(path)) };
 
+    // A segment such as `env[name="A"]` selects an item of a list.
     if let Some((list, key)) = name.strip_suffix("\"]").and_then(|name| name.split_once("[name=\"")) {
         let items = fields.get_mut(list).and_then(Value::as_array_mut);
         if let Some(item) = items.into_iter().flatten().find(|item| item["name"] == key) {

@@ -29,7 +29,9 @@ pub(crate) struct Quota {
 /// The writes that may follow without another check.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
+    /// How many more objects may be written.
     objects: u32,
+    /// When the batch expires. `None` before the first check.
     end: Option<Instant>,
 }
 
@@ -51,12 +53,15 @@ impl Quota {
         Ok(())
     }
 
-    /// Returns the lowest number, because the supervisors may have asked different members.
+    /// Returns how many objects etcd has room for. The lowest answer counts, because the
+    /// supervisors may have asked different members.
     async fn next_report(&self) -> Result<u32, ReconcileError> {
         let deadline = Instant::now() + REPORT_TIMEOUT;
         while Instant::now() < deadline {
             sleep(MEASUREMENT_DELAY).await;
 
+            // Supervisors that do not resolve, respond or know the number are skipped. One answer
+            // is enough.
             let resolved = join_all(self.supervisors.iter().map(ReplicaService::resolve)).await;
             let addresses = resolved.into_iter().flatten().flatten();
             let reports = addresses.map(async |address| {

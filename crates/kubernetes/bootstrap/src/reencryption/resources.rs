@@ -15,6 +15,8 @@ use crate::bounded::{self, APPLY, Projection, object_path, request};
 
 /// Memory for the record, which holds about 1,000 names, and for the versions of a group.
 const MAX_BYTES: usize = 192 * 1024;
+/// The longest name of a field manager that the API server accepts.
+const MAX_MANAGER_CHARS: usize = 128;
 /// The name of the ConfigMap.
 pub(crate) const RECORD: &str = "pilothouse-encrypted-resources";
 
@@ -28,7 +30,7 @@ pub(crate) async fn record(client: &kube::Client, listed: &[ResourceName]) -> Re
             "data": { name.to_string(): "" },
         });
         // Each key has its own field manager, so that no apply removes another key.
-        let manager = format!("pilothouse-{name}").chars().take(128).collect::<String>();
+        let manager = format!("pilothouse-{name}").chars().take(MAX_MANAGER_CHARS).collect::<String>();
         let path = format!("{}?fieldManager={manager}&force=true", record_path());
         bounded::write(client, request(Method::PATCH, &path, APPLY, body.to_string())?).await?;
     }
@@ -54,24 +56,30 @@ pub(crate) async fn served(
     Ok(resources)
 }
 
-/// Returns the first version in which a resource can be patched.
+/// Returns the resource in the first version that can be patched, or `None` if none is served.
 async fn find(client: &kube::Client, name: &ResourceName) -> Result<Option<ApiResource>, kube::Error> {
     let (plural, group) = name.parts();
     let path = if group.is_empty() { "/api".to_owned() } else { format!("/apis/{group}") };
     let found = bounded::get(client, &path, &Projection::new(&["versions"], MAX_BYTES)).await?;
 
     for entry in found.iter().flat_map(|it| it.items("/versions")) {
-        // The core group lists plain strings. Valid versions and kinds have at most 63 characters.
-        let version = format!("{:.63}", entry.get("version").unwrap_or(entry).as_str().unwrap_or_default());
+        // The core group lists plain strings, and the other groups list objects.
+        let version = short_name(entry.get("version").unwrap_or(entry));
         let mut kind = GroupVersionKind::gvk(group, &version, "");
         let served = bounded::resources(client, &kind.api_version()).await?;
 
         if let Some(resource) = served.iter().find(|it| it["name"] == plural && is_patchable(it)) {
-            kind.kind = format!("{:.63}", resource["kind"].as_str().unwrap_or_default());
+            kind.kind = short_name(&resource["kind"]);
             return Ok(Some(ApiResource::from_gvk_with_plural(&kind, plural)));
         }
     }
     Ok(None)
+}
+
+/// Returns a version or a kind from a discovery document, cut to the 63 characters that a valid one
+/// can have. A value that is no string becomes empty.
+fn short_name(value: &Value) -> String {
+    format!("{:.63}", value.as_str().unwrap_or_default())
 }
 
 fn is_patchable(resource: &Value) -> bool {

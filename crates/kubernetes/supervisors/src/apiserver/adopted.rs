@@ -39,6 +39,7 @@ pub struct Adopted {
     etcd: EtcdQuorum,
     /// The URL of the child.
     base: String,
+    /// The client certificates that the child may accept from a probe.
     identities: Vec<TlsFiles>,
     supervisors: HealthClient,
     context: Context,
@@ -73,6 +74,7 @@ impl Adopted {
         let discovery = tokio::task::spawn_local(discovery::run(etcd.clone(), context.clone()));
 
         Ok(Self {
+            // Only reports denials. Nothing reads the cluster ID that the monitor stores.
             _etcd_monitor: etcd.clone().monitor(Rc::default(), context.registry.clone()),
             flags,
             arguments,
@@ -111,12 +113,14 @@ fn monitor_memory(base: &str, identities: Vec<TlsFiles>, context: &Context) -> A
             .map(|client| privileged(client.get(&url)))
             .collect::<Vec<_>>()
     };
-    memory::start(context, requests, async || None)
+    let no_largest_resources = async || None;
+    memory::start(context, requests, no_largest_resources)
 }
 
 impl Supervised for Adopted {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         let arguments = self.arguments.clone();
+        // The operator's own arguments are the whole command line here.
         self.binary.validate_flags(&arguments, &arguments, &Silent).await?;
 
         wait_for(&mut self.etcd.clone(), Pace::EAGER, progress).await;
@@ -131,7 +135,8 @@ impl Supervised for Adopted {
 
     async fn health(&self) -> Health {
         let probes = Rc::clone(self.probes.borrow_mut().get_or_insert_with(|| self.new_probes()));
-        probes.poll().await.0
+        let (health, _readyz) = probes.poll().await;
+        health
     }
 
     async fn can_restart(&self) -> RestartCheck {

@@ -50,7 +50,8 @@ impl Child {
         self.freeze.get().is_some()
     }
 
-    /// Returns whether the task that records the version has finished. A sleep discards the answer.
+    /// Returns whether the task that records the version has finished. Falling asleep drops the
+    /// task, so this is false afterward.
     pub(crate) fn has_recorded_version(&self) -> bool {
         self.tasks.borrow().version_recording.as_ref().is_some_and(AbortOnDropHandle::is_finished)
     }
@@ -61,15 +62,24 @@ impl Child {
 pub(crate) struct Inputs {
     encryption: EncryptionVersion,
     /// The validity period of each certificate.
-    certificates: Vec<[i64; 2]>,
+    certificates: Vec<Validity>,
+}
+
+/// A validity period, in Unix seconds.
+#[derive(Debug, PartialEq, Eq)]
+struct Validity {
+    not_before: i64,
+    not_after: i64,
 }
 
 impl Inputs {
     /// Returns the inputs with which a child would start now.
     pub(crate) fn current(config_files: &ConfigFiles, registry: &StatusRegistry) -> Self {
         let certificates = registry.document().certificates;
-        let periods =
-            certificates.iter().map(|it| [it.not_before.unix_timestamp(), it.not_after.unix_timestamp()]);
+        let periods = certificates.iter().map(|it| Validity {
+            not_before: it.not_before.unix_timestamp(),
+            not_after: it.not_after.unix_timestamp(),
+        });
         Self { encryption: config_files.version(), certificates: periods.collect() }
     }
 }

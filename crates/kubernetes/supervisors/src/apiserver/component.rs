@@ -99,7 +99,7 @@ struct StartChecks {
 /// them while no child runs.
 #[derive(Debug)]
 struct Monitors {
-    loaded: ReloadTracker,
+    key_reload: ReloadTracker,
     missing_keys: MissingKeys,
     deprecated: DeprecatedApis,
     flow_control: FlowControl,
@@ -112,7 +112,7 @@ impl Monitors {
     /// Monitors the API server at the URL `base`. Must be called in a `LocalSet`.
     fn start(base: &str, front_proxy: &TlsFiles, etcd: &EtcdAccess, context: &Context) -> Self {
         Self {
-            loaded: ReloadTracker::new(base, front_proxy.clone(), context.registry.clone()),
+            key_reload: ReloadTracker::new(base, front_proxy.clone(), context.registry.clone()),
             missing_keys: MissingKeys::default(),
             deprecated: DeprecatedApis::new(base, front_proxy.clone(), context),
             flow_control: FlowControl::start(base, front_proxy.clone(), context.registry.clone()),
@@ -227,14 +227,14 @@ impl Apiserver {
     }
 
     /// Returns the current child. Only `health` may keep it across an `await`, because the driver
-    /// cancels that hook at an exit. The hooks for sleep and wake continue.
+    /// cancels that hook at an exit. The hooks for sleep and wake outlast an exit, and would keep a
+    /// dead child's tasks running.
     fn child(&self) -> Option<Rc<Child>> {
         self.child.borrow().clone()
     }
 
-    /// A frozen child is kept only while a new one would start with the same inputs
-    /// (`docs/design/supervisors.md#freeze`). Otherwise, this requests its replacement, and returns the
-    /// reason.
+    /// Requests the replacement of a frozen child if a new one would start with other inputs
+    /// (`docs/design/supervisors.md#freeze`). Returns the reason, or `None` if the child is kept.
     fn replace_if_outdated(&self, child: &Child) -> Option<&'static str> {
         let registry = &self.context.registry;
         let why = if self.etcd.has_replaced(child.cluster) {
@@ -274,17 +274,18 @@ impl Apiserver {
     /// them.
     fn reload_keys(&self) {
         self.config_files.refresh_or_report(&self.context.registry);
-        self.monitors.loaded.poll(self.config_files.version());
+        self.monitors.key_reload.poll(self.config_files.version());
     }
 
-    /// The child's caches may hold objects that a new etcd cluster never had, at revisions that the
-    /// new cluster will reuse.
+    /// Requests a restart if another etcd cluster responds. The child's caches may hold objects that
+    /// the new cluster never had, at revisions that it will reuse.
     fn restart_if_etcd_was_replaced(&self, child: &Child) {
         if self.etcd.has_replaced(child.cluster) {
             self.context.restart_requester.request("etcd's cluster ID has changed");
         }
     }
 
+    /// Publishes the etcd members that the proxy can use, or `None` if there is no proxy.
     fn report_usable_etcd_members(&self) {
         let proxy = self.etcd.quorum.proxy.as_ref();
         let members = proxy.map(|proxy| proxy.serving().iter().map(SocketAddr::ip).collect());
@@ -294,7 +295,7 @@ impl Apiserver {
     /// Does the work that waits for a ready child. Every poll that finds it ready calls this.
     fn on_ready(&self, child: &Child) {
         if let Some(hibernator) = &self.hibernator {
-            // A starting API server accepts connections earlier, and responds with 403.
+            // Clients are held until now, because a starting API server would respond with 403.
             hibernator.gate.open();
         }
         child.freeze.set(None);
@@ -306,11 +307,13 @@ impl Apiserver {
         }
     }
 
+    /// Renders the child's command line, and checks it against the binary.
     async fn validated(&self) -> Result<Validated, PrepareError> {
         let flags = flags(&self.configuration, &self.etcd.quorum.endpoints, &self.context.paths);
         let extra_arguments = &self.context.child.extra_arguments;
-        let all = external_etcd_arguments(&self.context.config.etcd.external, extra_arguments);
-        let render = |version| kube_apiserver(version, &flags, &all);
+        let all_extra_arguments =
+            external_etcd_arguments(&self.context.config.etcd.external, extra_arguments);
+        let render = |version| kube_apiserver(version, &flags, &all_extra_arguments);
 
         // Silent, so that the status shows the concurrent wait for etcd.
         let validated = self
@@ -346,10 +349,10 @@ impl Supervised for Apiserver {
             }
             self.checks.upgrades.until_allowed(version, progress).await;
         };
-        // This wait can take days, and must not block a key rotation.
+        // This wait can take days. The keys are followed meanwhile, so that a rotation can proceed.
         tokio::select! {
             () = allowed => {}
-            () = self.monitors.loaded.follow(&self.config_files) => {}
+            () = self.monitors.key_reload.follow(&self.config_files) => {}
         }
 
         wait_for_port(self.configuration.listen_address, progress).await?;
@@ -357,7 +360,7 @@ impl Supervised for Apiserver {
 
         // The keys may have changed during the waits.
         self.config_files.refresh_or_report(&self.context.registry);
-        self.monitors.loaded.child_starts(&self.config_files.version());
+        self.monitors.key_reload.child_starts(&self.config_files.version());
         self.monitors.missing_keys.child_starts(self.etcd.quorum.clone(), self.context.clone());
         self.child.replace(Some(Rc::new(self.new_child(cluster, version))));
 
@@ -432,7 +435,7 @@ impl Supervised for Apiserver {
                 }
                 self.context.registry.next_check(HIBERNATION_POLL_INTERVAL).await;
             }
-            self.monitors.loaded.follow(&self.config_files).await;
+            self.monitors.key_reload.follow(&self.config_files).await;
             pending().await
         };
 

@@ -88,6 +88,7 @@ impl ApiserverConfiguration {
                 replicas: HostPort { host, port: listen_address.port() }.into(),
                 server_name: PEER_SERVER_NAME.to_owned(),
             },
+            // Without a Service or a list of replicas, this API server is the only one.
             None if own.replicas.is_empty() => {
                 let address = local_address(listen_address.ip(), listen_address.port());
                 ServingApiServers::Listed(vec![format!("https://{address}")])
@@ -143,9 +144,11 @@ impl ApiserverConfiguration {
     }
 }
 
-/// Returns the supervision defaults. Death by SIGTERM counts as clean, because kube-apiserver
-/// installs its handler only after package initialization (`NewAPIServerCommand` in
-/// cmd/kube-apiserver/app/server.go).
+/// Returns the supervision defaults. `drain` is the longest time that the child needs to finish its
+/// requests after SIGTERM.
+///
+/// Death by SIGTERM counts as clean, because kube-apiserver installs its handler only after package
+/// initialization (`NewAPIServerCommand` in cmd/kube-apiserver/app/server.go).
 pub(crate) fn policy(values: &ApiServer, drain: Duration, is_single: bool) -> Configuration {
     let mut policy = Configuration::new(CleanExits::EXIT_ZERO_OR_SIGTERM);
     policy.timings.probe_interval = base_names::timings::health::PROBE_INTERVAL;
@@ -153,6 +156,8 @@ pub(crate) fn policy(values: &ApiServer, drain: Duration, is_single: bool) -> Co
     // A Pod's grace period is 5 s longer.
     policy.timings.shutdown_timeout = drain + DRAIN_RESERVE;
 
+    // A starting API server responds with 403, so the Service must remove the Pod first. A single
+    // replica's clients have nowhere else to go.
     let default_delay = if is_single { Duration::ZERO } else { MIN_RESTART_DELAY };
     let min_restart_delay = values.min_restart_delay.map_or(default_delay, |it| it.0);
     policy.timings.initial_backoff = policy.timings.initial_backoff.max(min_restart_delay);
@@ -160,6 +165,7 @@ pub(crate) fn policy(values: &ApiServer, drain: Duration, is_single: bool) -> Co
     policy
 }
 
+/// Returns the addresses of either the external etcd or the control plane's own.
 fn etcd_members(config: &Config) -> Result<EtcdMembers, ConfigError> {
     let etcd = config.peer(Component::Etcd);
     let endpoints = etcd.urls();

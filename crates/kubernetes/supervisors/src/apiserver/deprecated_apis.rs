@@ -60,7 +60,8 @@ impl DeprecatedApis {
     /// Starts a scrape in the background if one is due. Call this while the child is ready.
     pub(crate) fn poll(&self, schedule: &mut ScrapeSchedule) {
         let now = Instant::now();
-        if now < *schedule.due.get_or_insert(now + MIN_INTERVAL) {
+        let due = *schedule.due.get_or_insert(now + MIN_INTERVAL);
+        if now < due {
             return;
         }
         schedule.due = Some(now + self.interval);
@@ -84,6 +85,7 @@ impl DeprecatedApis {
     }
 }
 
+/// Returns the problem for a list of APIs, or `None` if the list is empty.
 fn in_use(apis: &str) -> Option<Problem> {
     if apis.is_empty() {
         return None;
@@ -94,9 +96,17 @@ fn in_use(apis: &str) -> Option<Problem> {
     Some(Problem::new(Reason::DeprecatedAPIsInUse, message, remedy))
 }
 
-/// The descriptions of the APIs, by the minor version that removes them.
+/// One deprecated API. The API that is removed first sorts first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Api {
+    /// The minor version that removes the API, or `u32::MAX` if there is none.
+    removed_in: u32,
+    description: String,
+}
+
+/// The requested APIs that are removed first.
 #[derive(Debug, Default)]
-struct Requested(BTreeSet<(u32, String)>);
+struct Requested(BTreeSet<Api>);
 
 impl Requested {
     /// Adds the metric's lines, and returns the whole list as text.
@@ -107,7 +117,7 @@ impl Requested {
             self.0.pop_last();
         }
 
-        let mut listed: Vec<_> = self.0.iter().take(MAX_LISTED).map(|(_, text)| text.as_str()).collect();
+        let mut listed: Vec<_> = self.0.iter().take(MAX_LISTED).map(|it| it.description.as_str()).collect();
         if self.0.len() > MAX_LISTED {
             listed.push("and more");
         }
@@ -115,9 +125,8 @@ impl Requested {
     }
 }
 
-/// Parses one series into the minor version that removes the API, and its description. An API
-/// without such a version sorts last.
-fn api(line: &str) -> Option<(u32, String)> {
+/// Parses one series of [`METRIC`]. Returns `None` if it is malformed, or is not worth a warning.
+fn api(line: &str) -> Option<Api> {
     let (labels, _value) = line.strip_prefix(METRIC)?.split_once('}')?;
     let name = match (label(labels, "group")?, label(labels, "version")?, label(labels, "resource")?) {
         // Kubernetes' own controllers use this API, so every cluster would have the warning.
@@ -128,8 +137,8 @@ fn api(line: &str) -> Option<(u32, String)> {
 
     let removed_in = label(labels, "removed_release").and_then(|it| it.strip_prefix("1.")?.parse().ok());
     Some(match removed_in {
-        Some(minor) => (minor, format!("{name} (removed in 1.{minor})")),
-        None => (u32::MAX, name),
+        Some(minor) => Api { removed_in: minor, description: format!("{name} (removed in 1.{minor})") },
+        None => Api { removed_in: u32::MAX, description: name },
     })
 }
 

@@ -39,6 +39,8 @@ const DIRECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most tunnels at a time. Each uses two file descriptors and about 50 KiB. Tenants control the
 /// number, and must not exhaust the memory or descriptors that the etcd proxy needs.
 const MAX_CONNECTIONS: usize = 4096;
+/// The most characters of the reason phrase in a rejection.
+const MAX_REASON_CHARS: usize = 300;
 const ESTABLISHED: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";
 
 /// Where kube-apiserver's outgoing connections go.
@@ -80,6 +82,7 @@ impl Selection {
     }
 }
 
+/// Connects each CONNECT request either directly or through a konnectivity server.
 struct Router {
     servers: Servers,
     direct: Vec<ReplicaService>,
@@ -131,7 +134,7 @@ impl Egress {
     }
 }
 
-/// Replaces the socket of an earlier supervisor. The directory is private to this user.
+/// Binds `socket`, replacing that of an earlier supervisor. The directory is private to this user.
 fn listen(socket: &Path) -> io::Result<UnixListener> {
     match std::fs::remove_file(socket) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -188,6 +191,8 @@ async fn connect_directly(mut client: UnixStream, target: &str) -> io::Result<()
 /// Responds with status 503, and with `why` as the reason phrase. kube-apiserver shows the reason
 /// phrase to its client, and discards the body.
 async fn reject(client: &mut UnixStream, why: &str) -> io::Result<()> {
-    let why: String = why.chars().filter(|character| matches!(character, ' '..='~')).take(300).collect();
+    // Only printable ASCII is kept, so that the text cannot end the status line.
+    let why: String =
+        why.chars().filter(|character| matches!(character, ' '..='~')).take(MAX_REASON_CHARS).collect();
     client.write_all(format!("HTTP/1.1 503 {why}\r\nContent-Length: 0\r\n\r\n").as_bytes()).await
 }

@@ -33,6 +33,7 @@ pub(crate) struct Sleep {
 }
 
 /// The latest reason for an API server to be awake.
+#[derive(Debug, Default, Clone)]
 struct Need {
     /// The time since [`Hibernator::began`] at which the reason last applied.
     at: Duration,
@@ -49,10 +50,13 @@ pub(crate) struct Hibernator {
     idleness: RefCell<Idleness>,
     /// The time since `began` at which the API server was last seen not to serve.
     last_unready: Cell<Duration>,
+    /// Stays true once the version is recorded, although the child forgets that when it falls
+    /// asleep.
     version_is_recorded: Cell<bool>,
     cron_jobs: CronJobs,
-    /// The time since `began` at which `CronJobs` last prevented sleep, and the reason.
-    last_cron_jobs: RefCell<(Duration, String)>,
+    /// The last time that `CronJobs` prevented sleep. Its time is zero if they never have.
+    last_cron_jobs: RefCell<Need>,
+    /// How long a sleep freezes the child before it stops it. Zero stops it at once.
     freeze_for: Duration,
     _compaction: Option<AbortOnDropHandle<()>>,
 }
@@ -101,18 +105,20 @@ impl Hibernator {
         loop {
             self.version_is_recorded.set(self.version_is_recorded.get() || has_recorded_version());
 
-            // Before the report, because the controllers stop as soon as all replicas are idle.
-            if self.need().is_none() && !self.registry.document().signals.idle {
+            // CronJobs are counted before this replica first reports that it is idle, because the
+            // controllers stop as soon as all replicas do.
+            let becomes_idle = self.need().is_none() && !self.registry.document().signals.idle;
+            if becomes_idle {
                 self.check_cron_jobs().await;
             }
 
             let all_are_idle = self.report() && self.replicas.activity().await == Activity::Idle;
             if all_are_idle {
-                // A client of another replica may have created one since.
+                // A client of another replica may have created a CronJob since.
                 self.check_cron_jobs().await;
             }
 
-            // A client may have arrived meanwhile. Nothing awaits between this check and the signal.
+            // A client may have arrived meanwhile. Nothing awaits from here until the gate closes.
             self.report();
             if self.idleness.borrow_mut().may_sleep(self.began.elapsed(), all_are_idle) {
                 self.gate.close();
@@ -130,13 +136,15 @@ impl Hibernator {
     /// Resolves with a reason once this replica has a client, or another one has woken. Also resolves
     /// at the end of `freeze`. The replica then stays idle, and sleeps again after a few seconds.
     pub(crate) async fn until_wake(&self, freeze: Option<Duration>) -> String {
+        // False if the child was stopped instead, or has been replaced. `select!` then ignores it.
         let is_still_frozen = async {
             tokio::time::sleep(freeze.unwrap_or_default()).await;
             self.registry.document().signals.frozen
         };
+        let has_work = || false;
         let why = tokio::select! {
             () = self.gate.until_used() => self.last_client(),
-            why = self.replicas.until_wake(|| false) => why,
+            why = self.replicas.until_wake(has_work) => why,
             true = is_still_frozen => return "the freeze has reached its time limit".to_owned(),
         };
 
@@ -157,18 +165,18 @@ impl Hibernator {
 
     async fn check_cron_jobs(&self) {
         if let Some(reason) = self.cron_jobs.reason_to_stay_awake().await {
-            self.last_cron_jobs.replace((self.began.elapsed(), reason));
+            self.last_cron_jobs.replace(Need { at: self.began.elapsed(), reason });
         }
     }
 
-    /// Returns why this replica is not idle.
+    /// Records the latest need for this replica. Returns its reason, or `None` if the replica is idle.
     fn need(&self) -> Option<String> {
         let now = self.began.elapsed();
         let status = self.registry.document();
 
-        // The replacement of a frozen child does not start the delay again.
+        // A child that does not serve keeps the replica awake, because sleep counts as ready and would
+        // hide the failure. The exception is a frozen child that is being replaced without any client.
         let is_replaced = status.state != State::Running && self.idleness.borrow().is_undisturbed();
-        // Sleep counts as ready, and would hide a failure.
         if !status.is_serving() && !is_replaced {
             self.last_unready.set(now);
         }
@@ -204,10 +212,10 @@ impl Hibernator {
         let last_unready = self.last_unready.get();
         let last_used =
             self.gate.clients().last.map_or(Duration::ZERO, |(_, at)| at.duration_since(self.began));
-        let (cron_jobs_found_at, cron_jobs) = self.last_cron_jobs.borrow().clone();
+        let cron_jobs = self.last_cron_jobs.borrow().clone();
 
-        if cron_jobs_found_at > last_used.max(last_unready) {
-            Need { at: cron_jobs_found_at, reason: cron_jobs }
+        if cron_jobs.at > last_used.max(last_unready) {
+            cron_jobs
         } else if last_used > last_unready {
             Need { at: last_used, reason: self.last_client() }
         } else {

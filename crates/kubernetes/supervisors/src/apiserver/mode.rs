@@ -13,7 +13,8 @@ use crate::apiserver::adopted::flags::OwnFlags;
 use crate::apiserver::component::Apiserver;
 use crate::apiserver::configuration::{ApiserverConfiguration, CREDENTIALS};
 
-/// The settings, or the lifecycle hooks, of either kind of API server.
+/// Either kind of API server. With the default parameters, it holds the settings.
+/// [`SupervisedComponent::supervised`] turns those into a `Mode` that holds the lifecycle hooks.
 #[derive(Debug)]
 pub enum Mode<M = ApiserverConfiguration, A = OwnFlags> {
     /// The supervisor generates the flags.
@@ -55,6 +56,7 @@ impl SupervisedComponent for Mode {
     }
 }
 
+/// Calls an async hook on whichever kind of API server the mode holds.
 macro_rules! delegate {
     ($mode:ident.$hook:ident($($argument:ident),*)) => {
         match $mode {

@@ -30,12 +30,13 @@ pub(crate) fn start(server: SocketAddr, context: &Context) -> Result<Option<Drop
     let ports = &context.config.instance.ports;
     let Some(port) = ports.node_proxy else { return Ok(None) };
     let address = SocketAddr::new(server.ip(), port);
-    // Pods are clients like any other, so they must keep the API server awake.
-    let target = if context.config.hibernates() { ports.wake } else { server.port() };
+    // With hibernation, clients use the supervisor's wake port. Pods are clients like any other,
+    // so they must keep the API server awake too.
+    let target_port = if context.config.hibernates() { ports.wake } else { server.port() };
     let files = context.paths.tls_files(Profile::ApiserverServing, Authority::Cluster);
 
     net::listen(address)
-        .and_then(|listener| spawn(listener.into_std()?, files, local_address(server.ip(), target)))
+        .and_then(|listener| spawn(listener.into_std()?, files, local_address(server.ip(), target_port)))
         .map(Some)
         .map_err(|error| {
             let remedy = "free the port, or in a custom chart change instance.ports.nodeProxy";
@@ -64,6 +65,7 @@ fn spawn(listener: std::net::TcpListener, files: TlsFiles, target: SocketAddr) -
     Ok(guard)
 }
 
+/// Removes the outer TLS layer of each connection, and relays its content to `target`.
 async fn serve(
     listener: std::net::TcpListener,
     files: TlsFiles,
@@ -95,6 +97,7 @@ struct Certificate {
 }
 
 impl Certificate {
+    /// Returns an acceptor with the current certificate. Fails only if none has ever been loaded.
     async fn acceptor(&self) -> io::Result<TlsAcceptor> {
         let TlsFiles { certificate, key, .. } = &self.files;
         let load = async || {
@@ -105,7 +108,8 @@ impl Certificate {
         let mut loaded = self.loaded.lock().await;
         match CachedClient::or_new(loaded.clone(), &[certificate, key], load).await {
             Ok(current) => Ok(loaded.insert(current).client.clone()),
-            // A renewal between the two reads gives a key that does not match.
+            // A renewal between the reads of the certificate and the key gives a pair that does not
+            // match. The earlier pair then stays in use.
             Err(error) => loaded.as_ref().map(|earlier| earlier.client.clone()).ok_or(error),
         }
     }

@@ -52,10 +52,12 @@ impl Condition for ReadyApiServer<'_> {
                 Err(error) => HealthResponse::Unreachable(base_telemetry::error_chain(&error)),
             }
         });
-        let prompt = tokio::time::timeout(QUEUED_AFTER, &mut request).await.ok();
+        let early_response = tokio::time::timeout(QUEUED_AFTER, &mut request).await.ok();
 
-        // A slow etcd fails the checks of /readyz, although requests still succeed.
-        let is_unclear = match &prompt {
+        // Some results do not show that the API server is unusable, so its supervisor decides. A
+        // denied or queued request has run no check. A slow etcd fails the checks, although
+        // requests still succeed.
+        let is_unclear = match &early_response {
             Some(response) => response.is_denied() || matches!(response, HealthResponse::Failing(_)),
             None => true,
         };
@@ -63,7 +65,7 @@ impl Condition for ReadyApiServer<'_> {
             return CheckResult::Met(());
         }
 
-        let response = match prompt {
+        let response = match early_response {
             Some(response) => response,
             None => request.await,
         };
@@ -115,9 +117,9 @@ impl Condition for NewEnoughApiServers<'_> {
     }
 }
 
-/// Checks that at least one API server is serving and not shutting down. A failure has the last
-/// response. etcd checks are excluded, because an etcd outage may be brief. An API server that
-/// denies the request may still accept the release of a Lease.
+/// Checks that at least one API server is serving and not shutting down, so that a Lease can still
+/// be released. If none is, the failure describes the last response. The etcd checks are excluded,
+/// because an etcd outage may be brief.
 pub(crate) async fn any_remains(servers: &ServingApiServers, files: &TlsFiles) -> ProbeOutcome {
     let servers = match servers.list().await {
         Ok(servers) => servers,
@@ -133,6 +135,7 @@ pub(crate) async fn any_remains(servers: &ServingApiServers, files: &TlsFiles) -
         let url = format!("{}/readyz?exclude=etcd&exclude=etcd-readiness", server.url());
         responses.spawn(async move {
             match get_health(&client, &url).await {
+                // An API server that denies this request may still accept the release.
                 HealthResponse::Other(403) => ProbeOutcome::Passed,
                 response => response.outcome(),
             }

@@ -17,10 +17,12 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(20);
 /// What a supervisor says about its API server.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 enum Report {
+    /// The supervisor is unreachable, or its status cannot be used.
     #[default]
     Missing,
     /// The child is shutting down, so its supervisor does not notice if it freezes.
     Stopping,
+    /// The state that follows from the supervisor's status, or from its sudden silence.
     Known(BackendState),
 }
 
@@ -57,30 +59,39 @@ impl Report {
 #[derive(Debug, Default)]
 pub(crate) struct ApiServerView {
     report: Report,
+    /// Until then, a missing supervisor may be skipped, and a known one must respond.
     next_status: Duration,
     /// The last response to the own probe.
     own: Option<HealthResponse>,
+    /// When the own probe is due, if the supervisor reports that the API server works.
     next_own_probe: Duration,
 }
 
 impl ApiServerView {
-    /// Records that one of the child's connections has failed.
+    /// Records that one of the child's connections has failed, which makes the own probe due at
+    /// once.
     pub(crate) fn connection_failed(&mut self) {
         self.next_own_probe = Duration::ZERO;
     }
 
-    /// Returns whether to read the supervisor's status, which is the first step of a probe.
+    /// Returns how long to wait for the supervisor's status, or `None` to skip that request. This
+    /// is the first step of a probe.
     pub(crate) fn status_request(&self, now: Duration) -> Option<Wait> {
+        // While the own probe passes, an unreachable supervisor is tried only once per interval.
+        let can_skip_status = now < self.next_status && self.own == Some(HealthResponse::Healthy);
         match self.report {
-            Report::Missing if now < self.next_status && self.own == Some(HealthResponse::Healthy) => None,
+            Report::Missing if can_skip_status => None,
             Report::Missing => Some(Wait::Briefly),
             Report::Stopping | Report::Known(_) => Some(Wait::UntilAnswered),
         }
     }
 
+    /// Records the supervisor's status. `None` means that the supervisor has not responded.
     pub(crate) fn record_status(&mut self, status: Option<&StatusDocument>, now: Duration) {
-        // A supervisor that has just responded is not hidden. It is gone or starved, and so is its child.
-        if status.is_none() && self.report != Report::Missing && now < self.next_status {
+        // No firewall hides a supervisor that has responded recently. If it stops responding, it is
+        // gone or starved, and so is its child.
+        let responded_recently = self.report != Report::Missing && now < self.next_status;
+        if status.is_none() && responded_recently {
             self.report = Report::Known(BackendState::Unresponsive("its supervisor does not respond".into()));
             return;
         }
@@ -89,7 +100,8 @@ impl ApiServerView {
         self.report = status.map_or(Report::Missing, Report::of);
     }
 
-    /// Returns whether to request /readyz, which is the second step of a probe.
+    /// Returns how long to wait for /readyz, or `None` to skip that request. This is the second
+    /// step of a probe.
     pub(crate) fn own_request(&self, now: Duration) -> Option<Wait> {
         // Flow control can queue the request, so a healthy API server need not respond.
         match &self.report {
@@ -107,17 +119,22 @@ impl ApiServerView {
         self.next_own_probe = now + RECHECK_INTERVAL;
     }
 
+    /// Combines the supervisor's report and the own probe into the state on which the proxy acts.
     pub(crate) fn state(&self) -> BackendState {
-        match (&self.report, self.own.as_ref().unwrap_or(&HealthResponse::TimedOut)) {
+        // An API server that has never answered the own probe counts as having timed out.
+        let own = self.own.as_ref().unwrap_or(&HealthResponse::TimedOut);
+        match (&self.report, own) {
             (Report::Known(state @ BackendState::NotServing(_)), _) => state.clone(),
             (Report::Known(state), _) => self.access_failure().unwrap_or_else(|| state.clone()),
             (Report::Missing, HealthResponse::Healthy) => BackendState::Serving,
-            // It closes its port before it has finished its requests.
+            // A stopping API server closes its port before it has finished its requests, so a
+            // failed connection does not mean that it is unresponsive.
             (
                 Report::Stopping,
                 HealthResponse::Healthy | HealthResponse::Unreachable(_) | HealthResponse::BadCertificate(_),
             ) => BackendState::NotServing("it is stopping".into()),
-            // Without etcd, its watches stay open and get no events.
+            // An API server without etcd keeps its watches open but sends no events. Only the state
+            // `Unresponsive` makes the proxy close those connections.
             (_, own @ HealthResponse::Failing(checks)) if checks.iter().any(|it| it.starts_with("etcd")) => {
                 BackendState::Unresponsive(own.to_string())
             }
@@ -126,7 +143,9 @@ impl ApiServerView {
         }
     }
 
-    /// A 401 can come from a wrong clock. Such a server keeps its watches open, so it must be disconnected.
+    /// Returns `Unresponsive` if the own probe could not connect or authenticate. That includes a
+    /// 401, which can come from a wrong clock. Such a server keeps its watches open, so the proxy
+    /// must disconnect it.
     fn access_failure(&self) -> Option<BackendState> {
         let own = self.own.as_ref()?;
         let fails = matches!(

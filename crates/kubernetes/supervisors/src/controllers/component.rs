@@ -53,6 +53,7 @@ pub struct Controller {
     context: Context,
     binary: UpstreamBinary,
     hibernation: Hibernation,
+    /// `None` if the control plane has no settings record.
     settings: Option<SettingsCheck>,
     identity: TlsFiles,
     /// The API server, over the same path that the child uses.
@@ -63,8 +64,11 @@ pub struct Controller {
     /// The configuration file of the current child, if it is a scheduler.
     scheduler: Cell<SchedulerConfiguration>,
     leadership: Rc<Leadership>,
+    /// The task that warns when the child is near its memory limit.
     _memory: tokio_util::task::AbortOnDropHandle<()>,
+    /// The task that polls the leader Lease.
     _observation: tokio_util::task::AbortOnDropHandle<()>,
+    /// `None` if there can be only one API server.
     proxy: Option<Proxy>,
 }
 
@@ -121,7 +125,8 @@ impl Controller {
         let leadership = Rc::new(Leadership::new(lease, context.registry.clone(), &context.instance));
 
         let standby = Standby::new(&context)?;
-        // In a rollout, the old Pod's slow renewals would always look overdue.
+        // With `lowPower`, the Lease is renewed less often than a standby expects. In a rollout,
+        // the old Pod's renewals would always look overdue, so the new Pod does not check on it.
         let standby = if configuration.low_power { None } else { standby };
 
         Ok(Self {
@@ -133,7 +138,8 @@ impl Controller {
             scheduler: Cell::default(),
             _memory: {
                 let identity = identity.clone();
-                memory::start(&context, move || memory::request(&base, &identity), async || None)
+                let largest_resources = async || None;
+                memory::start(&context, move || memory::request(&base, &identity), largest_resources)
             },
             _observation: Rc::clone(&leadership).observe(standby),
             leadership,
@@ -152,6 +158,7 @@ impl Controller {
         let render = |version| self.configuration.argv(version, &self.context.paths, extra_arguments);
 
         if self.configuration.kind == Kind::CloudControllerManager {
+            // A provider's binary has no Kubernetes version, and its flags do not depend on one.
             let argv = render(KubernetesVersion::DEFAULT)
                 .map_err(supervisor_runtime::probes::preflight::BinaryError::Argument)?;
             self.binary.validate_flags(&argv, extra_arguments, &Silent).await?;
@@ -203,7 +210,8 @@ impl Controller {
     /// The variables that the supervisor sets for the child.
     fn environment(&self) -> BTreeMap<String, String> {
         let mut environment = match self.proxy {
-            // The proxy leaves a dead API server. Short pings would break all watches in a passing stall.
+            // The variables shorten client-go's HTTP/2 pings, to detect a dead API server. The proxy
+            // does that already, and short pings would break all watches in a passing stall.
             Some(_) => BTreeMap::new(),
             None => supervisor_flags::client_go_environment(|name| std::env::var_os(name).is_some()),
         };
@@ -291,14 +299,14 @@ impl Supervised for Controller {
         let mut api_server = self.ready_api_server();
         // A proxy runs the same check more cheaply and wakes this wait on a change.
         let pace = if self.proxy.is_some() { Pace::DEFAULT } else { Pace::EAGER };
-        let ready = async {
+        let ready_and_released = async {
             wait_for(&mut api_server, pace, progress).await;
             // No child is running. The Lease may still be held, if the supervisor was OOM-killed or
             // no API server was available after a crash.
             self.leadership.release(RELEASE_TIMEOUT, progress).await;
             Ok(())
         };
-        let ((arguments, version), ()) = tokio::try_join!(self.validated(), ready)?;
+        let ((arguments, version), ()) = tokio::try_join!(self.validated(), ready_and_released)?;
 
         if let Some(version) = version {
             self.until_version_is_allowed(version, progress).await;
@@ -307,7 +315,7 @@ impl Supervised for Controller {
 
         let environment = self.environment();
         // The new child starts with empty caches, so an earlier restore does not concern it.
-        self.leadership.restore.take();
+        self.leadership.restore.set(RestoreDetector::Unseen);
         Ok(ChildCommand { program: self.context.child.program.clone(), arguments, environment })
     }
 
@@ -317,14 +325,17 @@ impl Supervised for Controller {
         }
 
         let Context { config, registry, .. } = &self.context;
-        let search = async {
-            // The operator's own certificate can name a user without permissions, which must stop a
-            // rollout.
-            if !config.credentials.files.contains_key(self.configuration.kind.client().name()) {
+        let find_denied_list = async {
+            // A denied list makes the scheduler count as ready. With the operator's own certificate,
+            // the denial can be a mistake in the user name, which must stop a rollout.
+            let has_operators_certificate =
+                config.credentials.files.contains_key(self.configuration.kind.client().name());
+            if !has_operators_certificate {
                 self.denied_list.search(&self.api_server, &self.supervisors, &self.identity, registry).await;
             }
         };
-        let (mut health, (), ()) = tokio::join!(self.probes.poll(), self.restart_if_locked_out(), search);
+        let (mut health, (), ()) =
+            tokio::join!(self.probes.poll(), self.restart_if_locked_out(), find_denied_list);
         registry.failure(rejection::CHECK, self.probes.rejection());
 
         // A standby that fills its caches only as the leader never passes /readyz.
@@ -347,11 +358,13 @@ impl Supervised for Controller {
     }
 
     async fn until_sleep(&self) -> String {
-        self.hibernation.until_sleep(|| false).await
+        let has_work = || false;
+        self.hibernation.until_sleep(has_work).await
     }
 
     async fn until_wake(&self) -> String {
-        self.hibernation.until_wake(|| false).await
+        let has_work = || false;
+        self.hibernation.until_wake(has_work).await
     }
 
     async fn on_exit(&self, _exit: ChildExit, stopping: bool) {

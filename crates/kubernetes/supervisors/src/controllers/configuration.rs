@@ -60,7 +60,8 @@ impl ControllerConfiguration {
             "give every replica a `url` and a `health` address",
         )?;
 
-        let listen_address = config.secure_address(component.descriptor().ports[0].1);
+        let (_name, main_port) = component.descriptor().ports[0];
+        let listen_address = config.secure_address(main_port);
         Ok(Self {
             kind: match component {
                 Component::KubeControllerManager => Kind::ControllerManager,
@@ -99,7 +100,8 @@ impl ControllerConfiguration {
         extra_arguments: &[String],
     ) -> Result<Vec<String>, ArgumentError> {
         let mut common = self.common(paths);
-        // The three timings constrain each other, and the operator has chosen one for the defaults.
+        // `low_power` changes the timings of the leader election, which constrain each other. A
+        // timing that the operator has set fits upstream's defaults, and may not fit ours.
         if sets_lease_timing(extra_arguments) {
             common.low_power = false;
         }
@@ -129,6 +131,7 @@ impl ControllerConfiguration {
         }
     }
 
+    /// Returns the flags that all leader-elected components share.
     fn common(&self, paths: &Paths) -> LeaderElectedFlags {
         let serving = paths.tls_files(self.kind.serving(), Authority::Cluster);
         LeaderElectedFlags {

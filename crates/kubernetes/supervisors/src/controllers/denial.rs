@@ -20,8 +20,9 @@ const CANNOT_SYNC: &str = "the scheduler has not filled its caches; if it needs 
                            apiServer.extraArgs";
 /// How long a scheduler may fill its caches before its permissions are checked.
 const USUAL_SYNC_TIME: Duration = Duration::from_secs(10);
-/// What kube-scheduler lists with its default feature gates, and from which minor version on. The source
-/// is `plugin/pkg/auth/authorizer/rbac/bootstrappolicy/testdata/cluster-roles.yaml` in Kubernetes.
+/// What kube-scheduler lists with its default feature gates, and from which minor version on (0 for
+/// all). The source is
+/// `plugin/pkg/auth/authorizer/rbac/bootstrappolicy/testdata/cluster-roles.yaml` in Kubernetes.
 const LISTS: [(&str, u32); 19] = [
     ("api/v1/nodes", 0),
     ("api/v1/pods", 0),
@@ -53,7 +54,8 @@ fn denied(registry: &StatusRegistry, action: &str) -> Problem {
         "restore its RBAC roles and bindings in the hosted cluster, and check the flow control there",
     );
 
-    // No replica can lead.
+    // `pilothouse wait` only prints other denials. It waits for this one, because no replica of the
+    // component can work.
     Problem { on_wait: OnWait::Wait, ..problem }
 }
 
@@ -71,7 +73,8 @@ pub(crate) fn report_lease_access(registry: &StatusRegistry, error: Option<&Leas
     registry.failure_elsewhere(LEASE_CHECK, problem);
 }
 
-/// The message is the same for all replicas and components, so that the status prints it once.
+/// Returns the problem of a failed read of the Lease that is not reported as a denial. The
+/// message is the same for all replicas and components, so that the status prints it once.
 fn unreadable_lease(error: &LeaseError) -> Problem {
     let result = match error.code() {
         Some(code) => format!("fail with HTTP {code}"),
@@ -105,16 +108,25 @@ fn lease_denial(registry: &StatusRegistry, code: u16) -> Option<Problem> {
     }
 }
 
+/// Returns whether the HTTP status `code` shows that the hosted cluster denies a list, by RBAC or by
+/// flow control. While all API servers are slow, a 429 may only come from their load.
+fn is_denial(code: u16, is_overload: bool) -> bool {
+    code == 403 || (code == 429 && !is_overload)
+}
+
 /// The search for a denied list, which keeps a scheduler from filling its caches.
 #[derive(Default)]
 pub(crate) struct DeniedList {
     /// The minor version that the child runs or emulates.
     pub(crate) minor: Cell<u32>,
+    /// Since when the child has been filling its caches, or when the search last paused.
     unsynced_since: Cell<Option<Instant>>,
-    next: Cell<usize>,
+    /// The index in [`LISTS`] that the next search tries.
+    next_list: Cell<usize>,
     /// Kept while the search continues, so that it needs one connection.
     client: Cell<Option<reqwest::Client>>,
-    /// Stays set until the caches are filled, because the child needs up to a minute to retry a list.
+    /// Whether a denied list was found. It stays set until the caches are filled, because the child
+    /// needs up to a minute to retry a list.
     is_found: Cell<bool>,
 }
 
@@ -159,16 +171,20 @@ impl DeniedList {
             return;
         }
 
-        let index = self.next.get();
-        self.next.set((index + 1) % LISTS.len());
+        let index = self.next_list.get();
+        self.next_list.set((index + 1) % LISTS.len());
         let (path, first_minor) = LISTS[index];
         if self.minor.get() < first_minor {
             return;
         }
 
-        let Ok(client) = self.client.take().map_or_else(|| server.client(identity, POLL_WAIT), Ok) else {
-            return;
+        let client = match self.client.take() {
+            Some(kept) => Ok(kept),
+            None => server.client(identity, POLL_WAIT),
         };
+        // Without a client, this list is skipped until the next round.
+        let Ok(client) = client else { return };
+
         // Flow control rejects a request that has been queued for a quarter of its timeout.
         let url = format!("{}/{path}?limit=1&timeout=2s", server.url());
         let request = async {
@@ -180,10 +196,11 @@ impl DeniedList {
         let (response, is_overload) = tokio::join!(request, Box::pin(supervisors.all_are_slow()));
 
         match response {
-            Ok(code) if code == 403 || (code == 429 && !is_overload) => {
+            Ok(code) if is_denial(code, is_overload) => {
                 self.is_found.set(true);
                 registry.problem(CHECK, Some(denied(registry, &format!("list /{path} (HTTP {code})"))));
             }
+            // This list is not denied, so the search continues on the same connection.
             Ok(200 | 404) if !is_overload => self.client.set(Some(client)),
             // A slow or failing API also explains empty caches, so the search pauses.
             _ => self.unsynced_since.set(None),

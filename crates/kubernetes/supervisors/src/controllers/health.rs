@@ -20,6 +20,7 @@ pub(crate) struct Probes {
     kind: Kind,
     probe: HealthProbe,
     state: RefCell<ControllerHealth>,
+    /// The origin of the times in `state`.
     origin: Instant,
 }
 

@@ -94,16 +94,19 @@ impl Leadership {
         }))
     }
 
-    /// Reads the Lease. If a `standby` follows another replica's renewals, returns the pause before
-    /// the next read.
+    /// Reads the Lease, and lets `standby` check on another replica that holds it. Returns the
+    /// pause that the standby needs before the next read. `None` means the usual interval: there is
+    /// no standby, the Lease is missing or unreadable, or no other replica holds it.
     async fn check_leader(&self, standby: Option<&mut Standby>) -> Option<Duration> {
         let began = Instant::now();
         let lease = self.poll().await?;
         let took = began.elapsed();
 
         let pause = standby?.check(&lease, &self.lease).await?;
-        // A slow API also explains a late renewal, and must not get more reads for it.
-        Some(pause.max((took * 10).min(POLL_INTERVAL)))
+        // A late renewal shortens the pause. Its cause may be a slow API, which must not get more
+        // reads, so the pause grows with the duration of this one.
+        let shortest_pause = (took * 10).min(POLL_INTERVAL);
+        Some(pause.max(shortest_pause))
     }
 
     /// Returns whether the child is not known to lead.
@@ -111,13 +114,16 @@ impl Leadership {
         self.registry.signals().leader != Some(true)
     }
 
-    /// Returns whether the current child runs and leads, and a restore would be detected.
+    /// Returns whether the current child runs and leads, and the restore detector has seen a
+    /// renewal. Only after that can it recognize a jump of the resource version.
     fn is_settled_leader(&self) -> bool {
         let document = self.registry.document();
         let renewed = matches!(self.restore.get(), RestoreDetector::Renewed(_));
         renewed && document.state == State::Running && document.signals.leader == Some(true)
     }
 
+    /// Reads the Lease, and updates the status and the restore detector. Returns `None` if the
+    /// Lease does not exist or cannot be read.
     async fn poll(&self) -> Option<Lease> {
         let read = self.lease.read().await;
         report_lease_access(&self.registry, read.as_ref().err());
@@ -153,22 +159,26 @@ impl Leadership {
         (!holder.is_empty() && !renewals.has_expired(lease, now)).then_some(holder)
     }
 
+    /// Reports or clears the problem that no replica leads. It applies only while the child runs.
     fn report_vacancy(&self, is_vacant: bool) {
         let document = self.registry.summary();
         let is_problem = is_vacant && document.state == State::Running;
         self.registry.stall("leader", is_problem.then(|| Problem::no_leader(document.component)));
     }
 
-    /// Nobody renews the Lease while the API is down or asleep, so that time does not count.
+    /// Restarts the measurement of the Lease's expiry, and clears a vacancy. Nobody renews the
+    /// Lease while the API is down or asleep, so that time must not count.
     fn forget_lease(&self) {
-        self.renewals.take();
+        self.renewals.set(RenewalTracker::default());
         self.report_vacancy(false);
     }
 
+    /// Shows the holder in the status, and whether it is this instance's child. `None` means that
+    /// nobody leads.
     fn publish(&self, holder: Option<&str>) {
-        let runs = self.registry.document().pid.is_some();
+        let child_runs = self.registry.document().pid.is_some();
         let leader = match (&self.hostname, holder) {
-            (Some(hostname), Some(holder)) => Some(runs && is_held_by_host(holder, hostname)),
+            (Some(hostname), Some(holder)) => Some(child_runs && is_held_by_host(holder, hostname)),
             (_, None) => Some(false),
             // The replicas may share this hostname, so the Lease does not identify the leader.
             (None, Some(_)) => None,

@@ -26,8 +26,8 @@ use self::holder::released;
 /// The length at which a holder's identity is truncated. A real identity has a hostname and a UUID.
 /// A tenant can write a longer one.
 const MAX_HOLDER_CHARACTERS: usize = 128;
-/// A shorter timeout would answer each slow read with a new connection. The proxy closes the connection
-/// to a dead API server earlier.
+/// Timeout of a read from the API server. With a shorter one, each slow response would cost a new
+/// connection. The proxy closes the connection to a dead API server earlier.
 const READ_TIMEOUT: Duration = LeaseTimings::UPSTREAM.duration;
 
 /// One component's Lease, accessed with that component's client certificate.
@@ -122,6 +122,7 @@ impl LeaderLease {
         }
     }
 
+    /// Returns the API for Leases, and creates the client if none is cached.
     fn api(&self) -> Result<Api<Lease>, LeaseError> {
         let mut cached = self.client.borrow_mut();
         let client = if let Some(client) = &*cached {
@@ -139,9 +140,9 @@ impl LeaderLease {
         Ok(Api::namespaced(client, self.namespace))
     }
 
-    /// Drops the client after a failure, because its certificate may have been renewed. A client
-    /// that was authenticated is kept: on a busy machine, new handshakes would slow down the
-    /// starting API server.
+    /// Converts the error of a request, and drops the client, because its certificate may have been
+    /// renewed. A client that was authenticated is kept: on a busy machine, new handshakes would
+    /// slow down the starting API server.
     fn handle_error<T>(&self, response: Result<T, kube::Error>) -> Result<T, LeaseError> {
         response.map_err(|source| {
             if !is_authenticated(&source) {
@@ -166,6 +167,7 @@ pub(crate) fn holder_of(lease: &Lease) -> &str {
     holder.char_indices().nth(MAX_HOLDER_CHARACTERS).map_or(holder, |(end, _)| &holder[..end])
 }
 
+/// Returns the resource version, or `None` if it is missing or not a number.
 pub(crate) fn version_of(lease: &Lease) -> Option<u64> {
     lease.metadata.resource_version.as_ref()?.parse().ok()
 }

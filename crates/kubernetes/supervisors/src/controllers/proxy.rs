@@ -1,4 +1,5 @@
-//! The API servers as proxy backends. It sends the requests that [`ApiServerView`] asks for.
+//! Finds and probes the API servers for a controller's proxy. [`ApiServerView`] decides which
+//! requests a probe sends.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,10 +17,12 @@ use tokio::time::{Instant, timeout};
 
 use crate::controllers::backend::{ApiServerView, Wait};
 
-/// An API server that is not serving may be draining, and closes its connections itself.
+/// When the proxy closes the connections to an API server: only if it is unresponsive. One that is
+/// not serving may be draining, and closes its connections itself.
 pub(crate) const DISCONNECT_AFTER: DisconnectAfter =
     DisconnectAfter { unresponsive: FAILOVER, not_serving: None, terminating: None };
 
+/// The API servers, as backends of the proxy.
 pub(crate) struct ApiServerBackends {
     pub(crate) servers: ServingApiServers,
     pub(crate) supervisors: ApiServerSupervisors,
@@ -31,6 +34,7 @@ pub(crate) struct ApiServerBackends {
 pub(crate) struct BackendProbe {
     readyz: HealthProbe,
     view: ApiServerView,
+    /// The origin of the times in `view`.
     created: Instant,
 }
 
@@ -76,8 +80,9 @@ impl Backends for ApiServerBackends {
     }
 }
 
-/// Probes an API server once. `readyz` continues the open request, or sends a new one, for at most the
-/// given time.
+/// Probes an API server once, and returns its state. `status` asks its supervisor. `readyz`
+/// continues the open request, or sends a new one, for at most the given time. Both give `None`
+/// without a response.
 pub(crate) async fn update(
     view: &mut ApiServerView,
     now: Duration,
@@ -99,14 +104,15 @@ pub(crate) async fn update(
 
 fn duration_of(wait: Wait) -> Duration {
     match wait {
-        // A probe that waits this long in vain still counts as prompt.
+        // This stays below `PROMPT_WITHIN`, so that a missing response does not make the probe late.
         Wait::Briefly => PROMPT_WITHIN * 4 / 5,
         Wait::UntilAnswered => STALL,
     }
 }
 
-/// Distinguishes a request that waits in a flow control queue from a blocked port, about which the API
-/// server's supervisor knows nothing.
+/// Returns whether `address` accepts a TCP connection. After a timeout, that distinguishes a
+/// request in a flow control queue from a blocked port, about which the API server's supervisor
+/// knows nothing.
 async fn is_reachable(address: SocketAddr) -> bool {
     matches!(timeout(PROMPT_WITHIN, TcpStream::connect(address)).await, Ok(Ok(_)))
 }

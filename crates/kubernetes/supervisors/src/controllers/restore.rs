@@ -10,9 +10,11 @@ const JUMP: u64 = 100_000_000;
 /// The resource versions seen since the child started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum RestoreDetector {
+    /// The Lease has not been read yet.
     #[default]
     Unseen,
-    /// The Lease may date from before a restore that happened before the child started.
+    /// Only this version has been seen. It may predate a restore that happened before the child
+    /// started, so a jump from it proves nothing.
     First(u64),
     /// The Lease was written since the child started.
     Renewed(u64),

@@ -21,6 +21,7 @@ pub(crate) struct SchedulerConfiguration {
 /// Fails unless the file names `kubeconfig`. With `--config`, kube-scheduler ignores
 /// `--kubeconfig`, and would connect to the management cluster.
 pub(crate) fn read(argv: &[String], kubeconfig: &Path) -> Result<SchedulerConfiguration, PrepareError> {
+    // The last occurrence of a flag wins.
     let Some(file) = argv.iter().rev().find_map(|argument| argument.strip_prefix("--config=")) else {
         return Ok(SchedulerConfiguration::default());
     };
@@ -32,8 +33,10 @@ pub(crate) fn read(argv: &[String], kubeconfig: &Path) -> Result<SchedulerConfig
     parse(file, &String::from_utf8_lossy(&content), &kubeconfig.display().to_string())
 }
 
+/// Parses the `content` of `file`. Fails if the path `kubeconfig` appears nowhere in it.
 fn parse(file: &str, content: &str, kubeconfig: &str) -> Result<SchedulerConfiguration, PrepareError> {
     if content.contains(kubeconfig) {
+        // An invalid file gets the defaults here, and the scheduler rejects it with its own error.
         return Ok(serde_saphyr::from_str(content).unwrap_or_default());
     }
     Err(PrepareError {

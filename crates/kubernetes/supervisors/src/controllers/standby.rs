@@ -21,12 +21,14 @@ pub(crate) struct Standby {
     own_pod: String,
     component: Component,
     renewals: Renewals,
+    /// The origin of the times in `renewals`.
     origin: Instant,
 }
 
 impl Standby {
     /// Returns `None` unless the replicas coordinate through a management cluster.
     pub(crate) fn new(context: &Context) -> Result<Option<Self>, RuntimeError> {
+        // The restart lock is an object only if there is a management cluster.
         let Some(Location::Object(_)) = context.config.state.restart_lock else { return Ok(None) };
         Ok(Some(Self {
             api: context.management.api()?,
@@ -47,8 +49,9 @@ impl Standby {
 
         if let Some(renewed_at) = &spec.renew_time {
             let age = Timestamp::now().duration_since(renewed_at.0);
-            if let Some(pause) = self.renewals.renewed(version, age, now) {
-                return Some(pause);
+            // After a fresh renewal, there is nothing to check until the next one is overdue.
+            if let Some(until_overdue) = self.renewals.renewed(version, age, now) {
+                return Some(until_overdue);
             }
         }
 
@@ -64,11 +67,13 @@ impl Standby {
                         tracing::info!(pod, "released the leader Lease of a container that has exited");
                         return None;
                     }
+                    // The Lease has changed since it was read.
                     Ok(false) => return Some(pause),
                     Err(error) => error_chain(&error),
                 }
             }
-            // The containers of a force-deleted Pod may still run.
+            // Nothing proves an exit. Even a missing Pod does not, because the containers of a
+            // force-deleted Pod may still run.
             Ok(_) => return Some(pause),
             Err(error) => error_chain(&error),
         };

@@ -18,6 +18,7 @@ pub(crate) const OVERDUE_AFTER: Duration = RENEW_INTERVAL.saturating_add(SHORT_I
 /// renewal, and a kubelet reports that within about 2 s. Until then, a standby polls at the short
 /// interval.
 const REPORTED_AFTER: Duration = RENEW_INTERVAL.saturating_add(Duration::from_secs(2));
+/// The pause between reads while a renewal is slightly late.
 const SHORT_INTERVAL: Duration = Duration::from_millis(250);
 /// After this time the Lease has expired, and a release gains nothing.
 const LEASE_DURATION: Duration = LeaseTimings::UPSTREAM.duration;
@@ -29,36 +30,46 @@ const BURST: u32 = 40;
 /// Tracks the renewals of another replica. Times are monotonic, from any origin.
 #[derive(Debug, Default)]
 pub(crate) struct Renewals {
-    /// The Lease's resource version, and when it was written or else first seen.
-    last: Option<(u64, Duration)>,
-    /// When all lookups so far will have been earned.
+    last: Option<Renewal>,
+    /// The limit on lookups: each one moves this time [`LOOKUP_COST`] further into the future, and
+    /// none is allowed while it is too far ahead.
     earned_at: Duration,
+}
+
+/// One version of the Lease.
+#[derive(Debug, Clone, Copy)]
+struct Renewal {
+    version: u64,
+    /// When the version was written or, if that is unknown, first seen.
+    at: Duration,
 }
 
 impl Renewals {
     /// Records a new version that was written `age` ago, and returns the time until the next one is
     /// overdue. Returns `None` for a known version or an implausible age.
     ///
-    /// The age compares the clocks of two nodes. It only times the next read, and is no part of the proof.
+    /// The age compares the clocks of two nodes. It only times the next read, and is no part of the
+    /// proof that the leader has exited.
     pub(crate) fn renewed(&mut self, version: u64, age: SignedDuration, now: Duration) -> Option<Duration> {
-        let is_new = self.last.is_none_or(|(seen, _)| seen != version);
+        let is_new = self.last.is_none_or(|last| last.version != version);
         let age = Duration::try_from(age).ok()?;
         if !is_new || age > RENEW_INTERVAL {
             return None;
         }
 
-        self.last = Some((version, now.checked_sub(age)?));
+        self.last = Some(Renewal { version, at: now.checked_sub(age)? });
         Some(OVERDUE_AFTER.saturating_sub(age))
     }
 
     /// Records a read of the Lease. If the holder's Pod should be looked up now, returns the pause
-    /// before the next read.
+    /// before the next read. Returns `None` if no renewal is overdue, the Lease has expired, or the
+    /// lookups are used up.
     pub(crate) fn observe(&mut self, version: u64, now: Duration) -> Option<Duration> {
         let changed_at = match self.last {
-            Some((seen, at)) if seen == version => at,
+            Some(last) if last.version == version => last.at,
             _ => now,
         };
-        self.last = Some((version, changed_at));
+        self.last = Some(Renewal { version, at: changed_at });
 
         let unchanged = now.saturating_sub(changed_at);
         if !(OVERDUE_AFTER..LEASE_DURATION).contains(&unchanged) {
@@ -68,13 +79,23 @@ impl Renewals {
         // A slow etcd often delays renewals a little. That must not use up all lookups.
         let is_slightly_late = unchanged < REPORTED_AFTER;
         let burst = if is_slightly_late { BURST / 2 } else { BURST };
-        let earned_at = self.earned_at.max(now) + LOOKUP_COST;
-        if earned_at > now + LOOKUP_COST * burst {
+        if !self.try_spend_lookup(burst, now) {
             return None;
         }
-        self.earned_at = earned_at;
 
         Some(if is_slightly_late { SHORT_INTERVAL } else { OVERDUE_AFTER })
+    }
+
+    /// Counts one lookup, unless more than `burst` lookups would then be unearned. Returns whether
+    /// the lookup is allowed.
+    fn try_spend_lookup(&mut self, burst: u32, now: Duration) -> bool {
+        let earned_at = self.earned_at.max(now) + LOOKUP_COST;
+        if earned_at > now + LOOKUP_COST * burst {
+            return false;
+        }
+
+        self.earned_at = earned_at;
+        true
     }
 }
 
@@ -85,7 +106,7 @@ pub(crate) fn replica_of<'a>(holder: &'a str, own: &str) -> Option<&'a str> {
     (is_sibling && pod != own && base_names::is_dns_label(pod)).then_some(pod)
 }
 
-/// The Pods of a Deployment are named `DEPLOYMENT-HASH-SUFFIX`.
+/// Returns the Deployment in a Pod name of the form `DEPLOYMENT-HASH-SUFFIX`.
 fn deployment_of(pod: &str) -> Option<&str> {
     pod.rsplitn(3, '-').nth(2)
 }
@@ -107,7 +128,8 @@ fn held_during(run: &ContainerStateTerminated, lease: &LeaseSpec) -> Option<bool
     // A container that the kubelet or the runtime has lost track of is also reported as terminated.
     let was_observed = matches!(run.reason.as_deref()?, "OOMKilled" | "Error" | "Completed");
 
-    // These two times are rounded down to seconds.
+    // These two times are rounded down to seconds, so the run may have renewed the Lease up to a
+    // second after `finished`.
     let started = run.started_at.as_ref()?.0;
     let finished = run.finished_at.as_ref()?.0;
 

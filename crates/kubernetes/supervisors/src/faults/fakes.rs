@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The resolution of the simulation.
 pub(super) const STEP: Duration = Duration::from_millis(50);
+/// The delay of a process that never responds.
 pub(super) const FROZEN: f64 = f64::INFINITY;
 pub(super) const HEALTHY: Situation = Situation {
     members: [0.0; 3],
@@ -23,12 +24,15 @@ pub(super) const HEALTHY: Situation = Situation {
     rejects_certificates: false,
 };
 
-/// The numbers are mean delays in seconds. Each response takes 0.5 to 1.5 times as long.
+/// The state of all processes at one moment. The numbers are mean delays in seconds. Each response
+/// takes 0.5 to 1.5 times as long.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Situation {
     pub(super) members: [f64; 3],
+    /// The etcd member that leads, or `None` while etcd has no leader.
     pub(super) leader: Option<usize>,
     pub(super) api_servers: [f64; 2],
+    /// Whether an API server passes /readyz, but cannot read objects.
     pub(super) cannot_read: [bool; 2],
     pub(super) supervisors: f64,
     /// Whether etcd denies all requests of an API server.
@@ -53,7 +57,9 @@ pub(super) enum Event {
 /// The index of the controller among the clients. The API servers come first.
 pub(super) const CONTROLLER: usize = 2;
 
+/// The simulated processes of one run.
 pub(super) struct Fakes {
+    /// Returns the situation at a time, in seconds since the start of the fault.
     script: Box<dyn Fn(f64) -> Situation>,
     fault_at: Instant,
     random: Cell<u32>,
@@ -64,6 +70,7 @@ pub(super) struct Fakes {
     pub(super) events: RefCell<Vec<(f64, Event)>>,
 }
 
+/// Returns the address of a backend. Its port is the backend's index.
 pub(super) fn address(backend: usize) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], u16::try_from(backend).unwrap()))
 }
@@ -83,6 +90,7 @@ impl Fakes {
 
     /// Returns the seconds since the start of the fault, which are negative before it.
     pub(super) fn time(&self) -> f64 {
+        // Both differences stop at zero, so only one of them counts.
         self.fault_at.elapsed().as_secs_f64() - (self.fault_at - Instant::now()).as_secs_f64()
     }
 
@@ -99,12 +107,14 @@ impl Fakes {
         while of(self.situation()).is_infinite() {
             sleep(STEP).await;
         }
+        // A linear congruential generator, so that a seed always gives the same run.
         self.random.update(|it| it.wrapping_mul(1_664_525).wrapping_add(1_013_904_223));
         let factor = 0.5 + f64::from(self.random.get()) / f64::from(u32::MAX);
         sleep(Duration::from_secs_f64(0.002 + of(self.situation()) * factor)).await;
     }
 
-    /// Returns whether a linearizable read succeeds within `seconds`. It follows a client that reconnects.
+    /// Returns whether a linearizable read succeeds within `seconds`. `member` returns the etcd
+    /// member to which the client is connected. It is called repeatedly, because that can change.
     pub(super) async fn read(&self, member: impl Fn() -> Option<usize>, seconds: u64) -> bool {
         let delay = |it: Situation| it.leader.and(member()).map_or(FROZEN, |member| it.members[member]);
         timeout(Duration::from_secs(seconds), self.delay(delay)).await.is_ok()
@@ -128,6 +138,7 @@ impl Fakes {
         if has_read { HealthResponse::Healthy } else { HealthResponse::Failing(vec!["etcd".to_owned()]) }
     }
 
+    /// Answers the probe that reads an object from etcd.
     pub(super) async fn object(&self, server: usize) -> HealthResponse {
         if let rejection @ HealthResponse::Other(_) = self.livez(server).await {
             return rejection;
@@ -155,6 +166,8 @@ impl Fakes {
         limit: Duration,
         request: impl Future<Output = HealthResponse>,
     ) -> HealthResponse {
+        /// Records a new handshake when it is dropped, unless the response has arrived and emptied
+        /// it.
         struct Open<'a>(Option<&'a Fakes>);
         impl Drop for Open<'_> {
             fn drop(&mut self) {
@@ -164,6 +177,8 @@ impl Fakes {
 
         self.record(Event::ApiServerProbe);
         let mut open = Open(Some(self));
-        timeout(limit, request).await.inspect(|_| open.0 = None).unwrap_or(HealthResponse::TimedOut)
+        let Ok(response) = timeout(limit, request).await else { return HealthResponse::TimedOut };
+        open.0.take();
+        response
     }
 }

@@ -20,14 +20,19 @@ const NEVER: f64 = f64::INFINITY;
 /// Times are seconds since the start of the fault, or infinite for never. Arrays are by API server.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
+    /// When the API server first became unready.
     pub(super) unready: [f64; 2],
+    /// The fields `last_*` hold the last time at which the status said so, or 0 if it never did.
     pub(super) last_ready: [f64; 2],
     pub(super) last_working: [f64; 2],
     pub(super) last_not_working: [f64; 2],
     pub(super) last_able_to_take_over: [f64; 2],
+    /// The longest duration for which the liveness check kept failing.
     pub(super) liveness_failed_for: [f64; 2],
     pub(super) restarted: [f64; 2],
+    /// When the proxy first closed the API server's connection to an etcd member.
     pub(super) left_member: [f64; 2],
+    /// When the proxy first closed the controller's connection to an API server.
     pub(super) controller_moved: f64,
     pub(super) reasons: Vec<Reason>,
     has_lost_all_endpoints: bool,
@@ -75,7 +80,9 @@ pub(super) fn runs(
     (0..RUNS).map(move |seed| std::thread::spawn(move || simulate(seed)).join().unwrap())
 }
 
+/// Simulates one run, and samples the status of both API servers at each step of the fault.
 async fn run(script: impl Fn(f64) -> Situation + 'static, seed: u32) -> Outcome {
+    // The seed shifts the fault and the first API server's polls against the other probes.
     let start = Duration::from_secs(70) + Duration::from_millis(430) * seed;
     let fakes = Rc::new(Fakes::new(script, Instant::now() + start, seed));
     supervisors::start(&fakes, Duration::from_millis(u64::from(seed * 370 % 1000)));
@@ -83,10 +90,11 @@ async fn run(script: impl Fn(f64) -> Situation + 'static, seed: u32) -> Outcome 
     sleep(start).await;
     assert!(fakes.connections.iter().all(|it| it.get() == Some(0)));
 
-    let (mut outcome, mut last_alive) = (Outcome { unready: [NEVER; 2], ..Outcome::default() }, [0.0; 2]);
+    let mut outcome = Outcome { unready: [NEVER; 2], ..Outcome::default() };
+    let mut last_alive = [0.0; 2];
     while fakes.time() < TROUBLE.end {
-        let (now, statuses) =
-            (fakes.time(), fakes.registries.each_ref().map(net::health::StatusRegistry::document));
+        let now = fakes.time();
+        let statuses = fakes.registries.each_ref().map(net::health::StatusRegistry::document);
         outcome.has_lost_all_endpoints |= statuses.iter().all(|it| !it.ready);
         for (server, status) in statuses.iter().enumerate() {
             for (holds, time) in [
@@ -97,7 +105,9 @@ async fn run(script: impl Fn(f64) -> Situation + 'static, seed: u32) -> Outcome 
                 (status.can_take_over(), &mut outcome.last_able_to_take_over),
                 (fakes.is_alive[server].get(), &mut last_alive),
             ] {
-                time[server] = if holds { now } else { time[server] };
+                if holds {
+                    time[server] = now;
+                }
             }
             outcome.liveness_failed_for[server] =
                 outcome.liveness_failed_for[server].max(now - last_alive[server]);

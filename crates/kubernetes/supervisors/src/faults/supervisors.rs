@@ -22,7 +22,8 @@ use crate::controllers::backend::ApiServerView;
 use crate::controllers::proxy;
 use crate::faults::fakes::{CONTROLLER, Event, Fakes, STEP, address};
 
-/// `offset` shifts the polls of the first API server against the other processes.
+/// Starts the supervisors and proxies of both API servers, and the controller's proxy. `offset`
+/// shifts the polls of the first API server against the other processes.
 pub(super) fn start(fakes: &Rc<Fakes>, offset: Duration) {
     for (server, offset) in [offset, Duration::ZERO].into_iter().enumerate() {
         let monitor =
@@ -31,14 +32,15 @@ pub(super) fn start(fakes: &Rc<Fakes>, offset: Duration) {
         spawn_local(client(Rc::clone(fakes), server, monitor));
     }
 
-    let backends = ApiServers(Rc::clone(fakes), Instant::now());
+    let backends = ApiServers { fakes: Rc::clone(fakes), created: Instant::now() };
     let monitor = Monitor::start("API server", backends, proxy::DISCONNECT_AFTER, |_| {});
     spawn_local(client(Rc::clone(fakes), CONTROLLER, monitor));
 }
 
 /// Polls an API server as the lifecycle does.
 async fn supervise(surroundings: ApiServer, offset: Duration) {
-    let (fakes, server) = (Rc::clone(&surroundings.fakes), surroundings.server);
+    let fakes = Rc::clone(&surroundings.fakes);
+    let server = surroundings.server;
     let registry = &fakes.registries[server];
     let probes = Probes::new(surroundings, registry.clone());
     registry.enter(State::Running, "ready");
@@ -48,6 +50,7 @@ async fn supervise(surroundings: ApiServer, offset: Duration) {
         let pause = sleep(PROBE_INTERVAL);
         let (health, _) = timeout(Timings::default().probe_timeout, probes.poll()).await.unwrap();
         fakes.delay(|it| it.supervisors).await;
+        // A slow child has runnable threads. `is_normal` excludes an idle one (0) and a frozen one.
         let is_runnable = fakes.situation().api_servers[server].is_normal();
         registry.signal(|it| it.busy = is_runnable && !health.alive.passed());
         fakes.is_alive[server].set(health.alive.passed());
@@ -63,12 +66,15 @@ async fn client(fakes: Rc<Fakes>, client: usize, mut monitor: Monitor) {
         let routing =
             monitor.routing.wait_for(|it| it.preference != Preference::NextLeader).await.unwrap().clone();
         let chosen = if let Preference::Leader(it) = routing.preference { it } else { routing.usable[0] };
-        let (backend, last_received) = (usize::from(chosen.port()), monitor.usage.connected(chosen));
+        let backend = usize::from(chosen.port());
+        let last_received = monitor.usage.connected(chosen);
         fakes.connections[client].set(Some(backend));
 
         let request = || {
-            let (fakes, last_received) = (Rc::clone(&fakes), Rc::downgrade(&last_received));
+            let fakes = Rc::clone(&fakes);
+            let last_received = Rc::downgrade(&last_received);
             spawn_local(async move {
+                // A controller reaches etcd through its API server's connection.
                 let member =
                     || if client == CONTROLLER { fakes.connections[backend].get() } else { Some(backend) };
                 if client == CONTROLLER {
@@ -94,6 +100,7 @@ fn resolved(count: usize) -> Resolved<usize> {
     Resolved { replicas: (0..count).map(|it| (address(it), it)).collect(), unanswered: Vec::new() }
 }
 
+/// The etcd members, as backends of an API server's proxy.
 struct Members(Rc<Fakes>);
 
 impl Backends for Members {
@@ -106,7 +113,9 @@ impl Backends for Members {
 
     async fn probe(&self, _: SocketAddr, &member: &usize, cached: Option<()>) -> (BackendState, Option<()>) {
         self.0.record(Event::EtcdProbe);
-        cached.unwrap_or_else(|| self.0.record(Event::Handshake));
+        if cached.is_none() {
+            self.0.record(Event::Handshake);
+        }
         let state = match self.0.read(|| Some(member), READ_TIMEOUT.as_secs()).await {
             true if self.0.situation().etcd_denies_proxies => BackendState::NotServing(String::new()),
             true if self.0.situation().leader == Some(member) => BackendState::Leader,
@@ -117,6 +126,7 @@ impl Backends for Members {
     }
 }
 
+/// What the probes of one API server see.
 struct ApiServer {
     fakes: Rc<Fakes>,
     server: usize,
@@ -150,10 +160,16 @@ impl Surroundings for ApiServer {
     }
 }
 
-struct ApiServers(Rc<Fakes>, Instant);
+/// The API servers, as backends of the controller's proxy.
+struct ApiServers {
+    fakes: Rc<Fakes>,
+    /// The origin of the times in each [`ApiServerView`].
+    created: Instant,
+}
 
 impl Backends for ApiServers {
     type Backend = usize;
+    /// The view, and the request for /readyz that is still open.
     type Connection = (ApiServerView, Option<LocalBoxFuture<'static, HealthResponse>>);
 
     async fn resolve(&self) -> Result<Resolved<usize>, LookupError> {
@@ -166,13 +182,16 @@ impl Backends for ApiServers {
         &server: &usize,
         cached: Option<Self::Connection>,
     ) -> (BackendState, Option<Self::Connection>) {
-        let ((mut view, mut open), fakes) = (cached.unwrap_or_default(), Rc::clone(&self.0));
+        let (mut view, mut open) = cached.unwrap_or_default();
+        let fakes = Rc::clone(&self.fakes);
         let request = async move { fakes.probe(READ_TIMEOUT, fakes.readyz(server)).await };
         let readyz = async |wait| {
             let request = open.get_or_insert_with(|| spawn_local(request).map(Result::unwrap).boxed_local());
             timeout(wait, request).await.ok().inspect(|_| open = None)
         };
-        let state = proxy::update(&mut view, self.1.elapsed(), self.0.status(server).map(Some), readyz).await;
+        let state =
+            proxy::update(&mut view, self.created.elapsed(), self.fakes.status(server).map(Some), readyz)
+                .await;
         (state, Some((view, open)))
     }
 }

@@ -38,7 +38,8 @@ struct Scrape {
 }
 
 impl AgentCounter {
-    /// The port has no TLS, so `bundle` can be any trust bundle.
+    /// Creates the counter for the health port at `address`. The probe requires a trust bundle, but
+    /// the port has no TLS, so any `bundle` works.
     pub(crate) fn new(address: SocketAddr, bundle: PathBuf) -> Result<Self, HealthClientError> {
         let builder = reqwest::Client::builder().tls_certs_only([]).no_proxy().timeout(REQUEST_TIMEOUT);
         Ok(Self {
@@ -58,8 +59,8 @@ impl AgentCounter {
         // /readyz changes with the first and the last agent, but ignores agents without identifiers.
         let ready = match self.readiness.poll(REQUEST_TIMEOUT).await.unwrap_or(HealthResponse::TimedOut) {
             failure @ (HealthResponse::TimedOut | HealthResponse::Unreachable(_)) => return Err(failure),
-            // The server also fails /readyz while the API server denies it the review of the
-            // agents' tokens.
+            // Any other response shows that the server is alive. It fails /readyz without agents,
+            // and while the API server denies it the review of the agents' tokens.
             response => response == HealthResponse::Healthy,
         };
 
@@ -68,7 +69,7 @@ impl AgentCounter {
         let last = self.last.get().filter(|last| last.ready == ready);
         let mut agents = last.map_or(u32::from(ready), |last| last.agents);
 
-        // A failed scrape is not repeated any sooner.
+        // A failed scrape keeps the count, and is stored too, so that it is not repeated at once.
         if last.is_none_or(|last| last.at.elapsed() >= SCRAPE_INTERVAL) {
             agents = self.scrape().await.unwrap_or(agents);
             self.last.set(Some(Scrape { agents, ready, at: Instant::now() }));
@@ -82,6 +83,8 @@ impl AgentCounter {
         self.last.take();
     }
 
+    /// Reads the number of agents from the metrics. Returns `None` if the request fails or the
+    /// series is missing.
     async fn scrape(&self) -> Option<u32> {
         let response = self.metrics_request().send().await.ok()?;
         agents_in(&lines_starting_with(response, &[METRIC]).await.ok()?)

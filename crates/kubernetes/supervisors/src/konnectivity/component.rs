@@ -45,6 +45,7 @@ pub struct Konnectivity {
     supervisors: HealthClient,
     /// The number of connected agents at the last successful probe.
     agents: Cell<u32>,
+    /// The task that warns when the child is near its memory limit.
     _memory: tokio_util::task::AbortOnDropHandle<()>,
 }
 
@@ -72,7 +73,8 @@ impl SupervisedComponent for KonnectivityConfiguration {
 impl Konnectivity {
     /// Creates the hooks. Must be called in a `LocalSet`. Fails if no HTTP client can be created.
     pub fn new(configuration: KonnectivityConfiguration, context: Context) -> Result<Self, RuntimeError> {
-        // Tunnels fail over without these probes, because a dial that stalls tries another server.
+        // The probes can be slow, because a failover does not depend on them. If a dial through
+        // one server stalls, the API server's supervisor tries another one.
         context.registry.set_low_power(true);
 
         let counter = AgentCounter::new(
@@ -80,9 +82,10 @@ impl Konnectivity {
             context.paths.trust(Authority::Cluster),
         )?;
         let metrics = counter.metrics_request();
+        let largest_resources = async || None;
 
         Ok(Self {
-            _memory: memory::start(&context, move || metrics.try_clone(), async || None),
+            _memory: memory::start(&context, move || metrics.try_clone(), largest_resources),
             hibernation: Hibernation::new(&context)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
             counter,
@@ -132,6 +135,7 @@ impl Konnectivity {
         })
     }
 
+    /// Publishes the number of agents. Logs only the arrival of the first and the loss of the last.
     fn set_agents(&self, agents: u32) {
         let had_agents = self.agents.replace(agents) > 0;
         if had_agents != (agents > 0) {
@@ -228,11 +232,13 @@ impl Supervised for Konnectivity {
     }
 
     async fn until_sleep(&self) -> String {
-        self.hibernation.until_sleep(|| false).await
+        let has_work = || false;
+        self.hibernation.until_sleep(has_work).await
     }
 
     async fn until_wake(&self) -> String {
-        self.hibernation.until_wake(|| false).await
+        let has_work = || false;
+        self.hibernation.until_wake(has_work).await
     }
 
     async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {

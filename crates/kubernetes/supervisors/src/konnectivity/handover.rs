@@ -19,7 +19,8 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Leaves a tenth unused, because the lifecycle postpones a restart that uses the whole delay.
+    /// Divides `max_shutdown_delay`, and serves the drain first. A tenth stays unused, because the
+    /// lifecycle postpones a restart that uses the whole delay.
     pub(crate) fn within(max_shutdown_delay: Duration) -> Self {
         let usable = max_shutdown_delay / 10 * 9;
         let drain = DRAIN_TIME.min(usable);

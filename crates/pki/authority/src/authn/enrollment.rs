@@ -40,7 +40,8 @@ pub fn enroll(
     create_private_directory(registry_directory)?;
     let path = Entry::path(registry_directory, &caller.instance)?;
 
-    // An unreadable entry is replaced, along with its tokens.
+    // An entry that is unreadable or belongs to another component is replaced, along with its
+    // tokens.
     let known = Entry::read(&path).ok().filter(|entry| entry.component == caller.component);
     let entry = Entry {
         component: caller.component,
@@ -48,9 +49,9 @@ pub fn enroll(
         tokens: known.as_ref().map(|entry| entry.tokens.clone()).unwrap_or_default(),
         names: caller.names.iter().map(ToString::to_string).collect(),
     };
-    let changed = known.as_ref() != Some(&entry);
+    let is_entry_unsaved = known.as_ref() != Some(&entry);
 
-    ensure_token(entry, &path, changed, token_file, now, lifetime)
+    ensure_token(entry, &path, is_entry_unsaved, token_file, now, lifetime)
 }
 
 /// Gives an enrolled instance a new token if the current token is invalid or past half its
@@ -70,7 +71,9 @@ pub fn rotate_if_due(
         }
         entry => entry?,
     };
-    ensure_token(entry, &path, false, token_file, now, lifetime)
+
+    let is_entry_unsaved = false;
+    ensure_token(entry, &path, is_entry_unsaved, token_file, now, lifetime)
 }
 
 /// Removes an instance from the registry, which revokes its tokens immediately.
@@ -78,10 +81,12 @@ pub fn unenroll(registry_directory: &Path, instance: &str) -> Result<(), Registr
     Ok(remove_file(&Entry::path(registry_directory, instance)?)?)
 }
 
+/// Keeps the token in `token_file` during the first half of its lifetime, and replaces it
+/// otherwise. Writes `entry` to `path` if it gets a new token, or if `is_entry_unsaved`.
 fn ensure_token(
     mut entry: Entry,
     path: &Path,
-    changed: bool,
+    is_entry_unsaved: bool,
     token_file: &Path,
     now: OffsetDateTime,
     lifetime: Duration,
@@ -89,7 +94,7 @@ fn ensure_token(
     if let Some(first_half) = first_half_of_lifetime(&entry, token_file, lifetime)
         && first_half.contains(&now)
     {
-        if changed {
+        if is_entry_unsaved {
             entry.write(path)?;
         }
         return Ok(Enrollment { fresh_token: false, rotate_at: first_half.end });

@@ -48,7 +48,9 @@ pub enum TokenVerification {
 /// What is checked about a caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Check {
+    /// Only the token's signature and claims.
     Token,
+    /// Also that its Pod and `ServiceAccount` still exist.
     TokenAndObjects,
 }
 
@@ -71,7 +73,9 @@ pub(crate) struct ServiceAccountCallers {
     verification: TokenVerification,
     keys: PublishedKeys,
     rate: RefCell<RateLimit>,
+    /// The origin of the rate limiter's times.
     started: Instant,
+    /// Wakes [`Self::failed`].
     failed: Notify,
 }
 
@@ -103,6 +107,7 @@ impl ServiceAccountCallers {
     /// missing.
     pub(crate) async fn self_check(&self, own_pod: &str) -> Result<(), Unavailable> {
         match self.verification {
+            // Without a token, this only makes sure that the keys can be read.
             TokenVerification::PublishedKeys => drop(self.keys.find(None, OffsetDateTime::now_utc()).await?),
             // Only the permission matters, so the result of the review is ignored.
             TokenVerification::TokenReview => drop(review(&self.api, "self-check", &self.audience).await?),
@@ -144,10 +149,15 @@ impl ServiceAccountCallers {
         let status =
             review(&self.api, bearer, &self.audience).await.map_err(|error| unavailable(&error.into()))?;
         check_review(&status, &claims.subject, &self.audience)?;
+
+        // The management cluster has accepted the issuer, so the later check of the claims accepts
+        // it too.
         let issuers = Issuers::of(claims.issuer.clone());
         Ok((claims, issuers))
     }
 
+    /// Like [`Self::verify`], with a timeout. Wakes [`Self::failed`] if authentication is
+    /// unavailable.
     async fn verify_in_time(
         &self,
         bearer: &str,
@@ -165,6 +175,7 @@ impl ServiceAccountCallers {
         result
     }
 
+    /// Checks the signature, the claims, the rate and, depending on `check`, the live objects.
     async fn verify(&self, bearer: &str, now: OffsetDateTime, check: Check) -> Result<Caller, AuthnError> {
         let (claims, issuers) = match self.verification {
             TokenVerification::PublishedKeys => self.verify_with_keys(bearer, now).await?,

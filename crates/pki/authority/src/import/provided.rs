@@ -29,8 +29,8 @@ const CLUSTER: Pair = Pair { certificate: "ca.crt", key: "ca.key" };
 const TLS_SECRET: Pair = Pair { certificate: LEAF_CERTIFICATE, key: LEAF_KEY };
 const FRONT_PROXY: Pair = Pair { certificate: "front-proxy-ca.crt", key: "front-proxy-ca.key" };
 const SERVICE_ACCOUNT: &str = "sa.key";
-/// The name of the encryption key that an import generates. Snapshots are checked by key name, and
-/// many clusters have their own secretbox key named `key1`.
+/// The name of the encryption key that an import generates. It is not the usual `key1`, because
+/// snapshots are checked by key name, and many clusters have their own secretbox key of that name.
 const ENCRYPTION_KEY_NAME: &str = "imported";
 
 /// The files that an import reads: those of kubeadm's PKI directory, or of a TLS Secret.
@@ -46,8 +46,8 @@ pub const PROVIDED_FILES: [&str; 7] = [
 
 type Files = BTreeMap<String, String>;
 
-/// Returns all key sets. The CAs of etcd are new, because no client outside the control plane
-/// trusts the old ones.
+/// Returns all key sets: those that `files` provides, and generated ones for the rest. The CAs of
+/// etcd are always generated, because no client outside the control plane trusts the old ones.
 pub(super) fn key_sets(
     files: &Files,
     with_snapshot: bool,
@@ -100,6 +100,7 @@ pub(super) fn key_sets(
     Ok(stored)
 }
 
+/// The files of the cluster CA: those of a TLS Secret if its key is present, or else kubeadm's.
 fn cluster_pair(files: &Files) -> Pair {
     if files.contains_key(TLS_SECRET.key) { TLS_SECRET } else { CLUSTER }
 }
@@ -113,14 +114,18 @@ pub(crate) fn has_cluster_key(files: &Files, key: &str) -> bool {
     }
 }
 
-/// Starts in the last stage of a rotation from "key 0", which stands for no encryption.
-/// cluster-bootstrap then rewrites the imported Secrets. No request can still write with key 0.
+/// Returns `keys` in the last stage of a rotation from "key 0", which stands for no encryption. In
+/// that stage, cluster-bootstrap rewrites the imported Secrets, which encrypts them.
+///
+/// The stage normally first waits for requests that still write with the old key. A new control
+/// plane has none, so the checkpoint marks that wait as over.
 fn encrypt_existing_data(keys: SharedKeys, now: OffsetDateTime) -> StoredKeys {
     let checkpoint = Some(Checkpoint { seconds: REQUEST_TIMEOUT.as_secs(), at: now });
     let rotation = Some(Rotation { checkpoint, ..Rotation::new(0, Stage::Retiring, now) });
     StoredKeys { rotation, ..StoredKeys::initial(keys) }
 }
 
+/// Builds the service account key set from the provided private key.
 fn service_account(text: &str) -> Result<SharedKeys, ImportError> {
     let (key, pem) = private_key(text).map_err(|problem| invalid(SERVICE_ACCOUNT, problem))?;
     if key.algorithm() == &PKCS_ED25519 {
@@ -128,7 +133,7 @@ fn service_account(text: &str) -> Result<SharedKeys, ImportError> {
     }
 
     let mut keys = token_key::key_set(&key);
-    // rcgen would label a PKCS#1 key as PKCS#8.
+    // Store the provided PEM, because rcgen would label a PKCS#1 key as PKCS#8.
     keys.files.insert(SharedKeySet::SIGNING.to_owned(), pem);
     Ok(keys)
 }
@@ -145,6 +150,7 @@ fn authority(
     let Pair { certificate: name, key: key_name } = pair;
 
     let mut text = required(files, name)?.to_owned();
+    // In a TLS Secret, `ca.crt` holds the parent.
     if pair == TLS_SECRET
         && let Some(parent) = files.get(CLUSTER.certificate)
     {
@@ -158,6 +164,7 @@ fn authority(
         .ok_or_else(|| invalid(name, format!("it has no certificate that matches {key_name}")))?;
 
     let mut stored = StoredKeys::initial_authority(ca.certificate.clone(), key_pem);
+    // Check now that the stores will be able to load this CA.
     SigningAuthority::of(&stored).map_err(|error| invalid(name, error))?;
 
     if !ca.unrelated.is_empty() {

@@ -16,8 +16,8 @@ use x509_parser::prelude::X509Certificate;
 
 use crate::issuer::{Issuer, VerifyError, to_pem};
 
-/// The maximum number of certificates in a chain. Real chains have two or three certificates. The
-/// chain is copied into every namespace.
+/// The maximum number of certificates in a chain. It is limited because the chain is copied into
+/// every namespace. Real chains have two or three certificates.
 const MAX_CHAIN: usize = 10;
 
 /// The names in the serving certificates of a control plane. A provided CA must allow them.
@@ -130,13 +130,11 @@ impl ProvidedCa {
         // Valid certificates come first. After a renewal, the file may still have the expired one.
         all.sort_by_key(|it| check_validity(it, now).is_err());
 
-        let Some(own) = all.iter().find(|it| *it.public_key().subject_public_key.data == *key.der_bytes())
-        else {
-            return Ok(None);
-        };
+        let Some(own) = all.iter().find(|it| has_key(it, &key)) else { return Ok(None) };
         check_validity(own, now)?;
         check_usages(own)?;
 
+        // Follow the parents upward. Each certificate is used once, so a cycle ends the chain.
         let mut chain = vec![own];
         let mut last = own;
         while let Some(parent) = all.iter().find(|it| is_parent(it, last) && !chain.contains(it)) {
@@ -162,6 +160,11 @@ impl ProvidedCa {
     }
 }
 
+/// Whether `certificate` contains the public key of `key`.
+fn has_key(certificate: &X509Certificate<'_>, key: &KeyPair) -> bool {
+    *certificate.public_key().subject_public_key.data == *key.der_bytes()
+}
+
 /// The subjects of the certificates whose keys are not in `chain`. A renewed CA keeps its key, so
 /// its earlier certificate does not count.
 fn unrelated_subjects<'a>(all: &[X509Certificate<'a>], chain: &[&X509Certificate<'a>]) -> Vec<String> {
@@ -183,8 +186,10 @@ fn parent_name(certificate: &X509Certificate<'_>) -> Option<String> {
     if issuer == certificate.subject().to_string() { None } else { Some(issuer) }
 }
 
-/// Whether `candidate` issued `child`. A signature with an unsupported algorithm is accepted. The
-/// signature tells two roots of the same name apart. Only clients need to support its algorithm.
+/// Whether `candidate` issued `child`.
+///
+/// The signature is checked to tell two roots of the same name apart. Only a wrong signature counts
+/// against `candidate`. An unsupported algorithm does not, because only clients need to support it.
 fn is_parent(candidate: &X509Certificate<'_>, child: &X509Certificate<'_>) -> bool {
     parent_name(child) == Some(candidate.subject().to_string())
         && child.verify_signature(Some(candidate.public_key())) != Err(X509Error::SignatureVerificationError)
@@ -205,13 +210,15 @@ fn check_validity(certificate: &X509Certificate<'_>, now: OffsetDateTime) -> Res
 /// Checks that the certificate is a CA that may sign both server and client certificates. Go
 /// applies a CA's extended key usages to every certificate that the CA signs.
 fn check_usages(own: &X509Certificate<'_>) -> Result<(), CaDefect> {
+    // A missing or unreadable key usage or extended key usage restricts nothing.
     let may_sign = own.key_usage().ok().flatten().is_none_or(|usage| usage.value.key_cert_sign());
     if !own.is_ca() || !may_sign {
         return Err(CaDefect::NotACa);
     }
 
     let usages = own.extended_key_usage().ok().flatten().map(|it| it.value);
-    if usages.is_some_and(|it| !(it.any || (it.server_auth && it.client_auth))) {
+    let allows_both = usages.is_none_or(|it| it.any || (it.server_auth && it.client_auth));
+    if !allows_both {
         return Err(CaDefect::MissingUsage);
     }
     Ok(())
@@ -225,6 +232,7 @@ fn check_names(
     names: &[SubjectAltName],
 ) -> Result<(), CaDefect> {
     let subject = constraining.subject().to_string();
+    // A test certificate without names shows whether the CA works at all, whatever the names are.
     issuer
         .verify(constraining.as_raw(), &[])
         .map_err(|cause| CaDefect::Unverifiable { subject: subject.clone(), cause: Box::new(cause) })?;

@@ -31,10 +31,28 @@ pub struct AddressError {
 /// The known addresses of the API servers.
 #[derive(Debug)]
 pub(super) struct Addresses {
-    external: Option<(ExternalAddress, Instant)>,
+    /// The first configured address. It counts as discovered at startup, because running API servers
+    /// may have certificates from before it was configured.
+    external: Option<DiscoveredAddress>,
+    /// The DNS name and port of the API servers' Service.
     service: ExternalAddress,
+    /// All names of the load balancer, to detect a change.
     balancer_names: RefCell<Vec<SubjectAltName>>,
-    load_balancer: RefCell<Option<(ExternalAddress, Instant)>>,
+    /// The first of those names, with the Service's port.
+    load_balancer: RefCell<Option<DiscoveredAddress>>,
+}
+
+/// An address, and when this replica learned of it.
+#[derive(Debug)]
+struct DiscoveredAddress {
+    address: ExternalAddress,
+    since: Instant,
+}
+
+impl DiscoveredAddress {
+    fn now(address: ExternalAddress) -> Self {
+        Self { address, since: Instant::now() }
+    }
 }
 
 /// The address for the admin kubeconfig.
@@ -56,7 +74,7 @@ impl Addresses {
     ) -> Self {
         let name = format!("{}.{namespace}.svc", objects.component(Component::KubeApiserver));
         Self {
-            external: external.into_iter().next().map(|address| (address, Instant::now())),
+            external: external.into_iter().next().map(DiscoveredAddress::now),
             service: ExternalAddress { host: SubjectAltName::Dns(name), port },
             balancer_names: RefCell::default(),
             load_balancer: RefCell::default(),
@@ -71,7 +89,7 @@ impl Addresses {
 
         let first = names.first().cloned();
         let address = first.map(|host| ExternalAddress { host, port: self.service.port });
-        self.load_balancer.replace(address.map(|address| (address, Instant::now())));
+        self.load_balancer.replace(address.map(DiscoveredAddress::now));
         self.balancer_names.replace(names);
         true
     }
@@ -80,7 +98,7 @@ impl Addresses {
     /// name.
     pub(super) fn server(&self) -> Server {
         match self.external.as_ref().or(self.load_balancer.borrow().as_ref()) {
-            Some((address, since)) => Server::Discovered(address.clone(), *since),
+            Some(DiscoveredAddress { address, since }) => Server::Discovered(address.clone(), *since),
             None => Server::Known(self.service.clone()),
         }
     }

@@ -23,7 +23,7 @@ use rcgen::KeyPair;
 use time::OffsetDateTime;
 
 use super::reconcile::{ReconcileError, Reconciled, written};
-use super::release::{ClientSecret, Release};
+use super::release::{ClientSecret, ClientSecretKind, Release};
 use crate::Signer;
 use crate::keys::SigningAuthority;
 
@@ -42,16 +42,17 @@ impl Release {
     /// Reconciles one Secret once.
     pub(super) async fn write_client_secret(
         &self,
-        ClientSecret { name, client, .. }: &ClientSecret,
+        ClientSecret { name, kind, .. }: &ClientSecret,
         ca: &Signer,
         registry: &StatusRegistry,
     ) -> Result<Reconciled, ReconcileError> {
         let anchor = self.owner.reference().await?;
         let mut found = find::<Secret>(&self.api, name).await?;
-        // A kubeconfig depends on the Secret's UID, so the Secret starts empty.
+        // A kubeconfig's user name includes a part of the Secret's UID, so that deleting the Secret
+        // revokes it. The Secret is therefore created empty, and filled once it has a UID.
         if found.is_none() {
             let mut metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
-            self.complete(&mut metadata, anchor.as_ref());
+            self.apply_labels_and_owner(&mut metadata, anchor.as_ref());
             create_only(&self.api, &self.creator, &Secret { metadata, ..Secret::default() }).await?;
             found = find(&self.api, name).await?;
         }
@@ -59,18 +60,22 @@ impl Release {
         let (Some(mut secret), Some(authority)) = (found, ca.keys().authority(Authority::Cluster)) else {
             return Ok(Reconciled::Requeue);
         };
-        if is_foreign(&secret, client.as_deref()) {
+        if is_foreign(&secret, kind) {
             return Err(ReconcileError::Blocked(format!(
                 "Secret {name} has content that Pilothouse did not write; save it elsewhere, and delete \
                  the Secret"
             )));
         }
 
-        let desired = Some(match client {
-            Some(client) => self.scoped_kubeconfig(client, &secret, &authority, ca)?,
-            None => data(&[(CERTIFICATE, authority.bundle_pem.as_bytes()), (KEY, NO_KEY.as_bytes())]),
+        let desired = Some(match kind {
+            ClientSecretKind::ScopedKubeconfig(client) => {
+                self.scoped_kubeconfig(client, &secret, &authority, ca)?
+            }
+            ClientSecretKind::ClusterApiBundle => {
+                data(&[(CERTIFICATE, authority.bundle_pem.as_bytes()), (KEY, NO_KEY.as_bytes())])
+            }
         });
-        let has_new_metadata = self.complete(&mut secret.metadata, anchor.as_ref());
+        let has_new_metadata = self.apply_labels_and_owner(&mut secret.metadata, anchor.as_ref());
         if !has_new_metadata && secret.data == desired {
             // Each stage of a CA rotation waits for this report.
             let in_use = AuthorityInUse {
@@ -112,7 +117,8 @@ impl Release {
         let mut key = field(secret, KEY).to_vec();
         let stored = CertificateInfo::parse(&certificate, Some(&key), Some(&bundle));
         let decision = stored.map(|info| evaluate(&Observed::Certificate(info), &expected, now));
-        if !matches!(decision, Ok(RenewalDecision::Valid { .. })) {
+        let is_reusable = matches!(decision, Ok(RenewalDecision::Valid { .. }));
+        if !is_reusable {
             let Expected { common_name, organization, usages, .. } = expected;
             let contents = CertificateContents { common_name, organization, usages, names: Vec::new() };
             let pair = KeyPair::generate().map_err(ReconcileError::Key)?;
@@ -142,15 +148,17 @@ impl Release {
 }
 
 /// Whether `secret` has content that Pilothouse did not write, and must therefore not overwrite.
-/// `client` is `None` for Cluster API's CA bundle.
-fn is_foreign(secret: &Secret, client: Option<&str>) -> bool {
-    let is_own = match client {
-        Some(_) => secret.labels().get("app.kubernetes.io/part-of").is_some_and(|it| it == "pilothouse"),
-        None => field(secret, KEY) == NO_KEY.as_bytes(),
+fn is_foreign(secret: &Secret, kind: &ClientSecretKind) -> bool {
+    let is_own = match kind {
+        ClientSecretKind::ScopedKubeconfig(_) => {
+            secret.labels().get("app.kubernetes.io/part-of").is_some_and(|it| it == "pilothouse")
+        }
+        ClientSecretKind::ClusterApiBundle => field(secret, KEY) == NO_KEY.as_bytes(),
     };
     !is_own && secret.data.as_ref().is_some_and(|data| !data.is_empty())
 }
 
+/// The value of an entry, which is empty if the entry is missing.
 fn field<'a>(secret: &'a Secret, name: &str) -> &'a [u8] {
     secret.data.as_ref().and_then(|data| data.get(name)).map_or(&[], |value| &value.0)
 }

@@ -28,7 +28,11 @@ use crate::import::{
 use crate::key_origin::{KeyOrigin, is_same_origin};
 use crate::key_set_id::KeySetId;
 
-/// Compares the values of a new release with the settings in its backup. A higher layer has the rules.
+/// The text of a settings record in which nothing is recorded yet.
+const EMPTY_RECORD: &str = "{}";
+
+/// Compares the values of a new release with the settings in its backup. The rules for settings are
+/// outside this crate, so its user implements this.
 pub trait RestoreCheck: std::fmt::Debug + Send + Sync {
     /// Returns the text of the release's first settings record, or [`ImportError::Values`].
     fn first_record(&self, backup: &BundledSettings) -> Result<String, ImportError>;
@@ -62,7 +66,8 @@ pub enum KeySource {
 }
 
 impl KeySource {
-    /// The origin as a manifest records it.
+    /// The origin to compare with that of a manifest. For [`is_same_origin`], a plain import also
+    /// matches keys that were imported with a snapshot.
     fn origin(&self) -> &str {
         match self {
             Self::Backup { request, .. } => request,
@@ -142,8 +147,8 @@ impl SecretStore {
         })
     }
 
-    /// Whether the stored cluster CA has the key of the provided one. The operator may have deleted
-    /// the provided Secret since the import.
+    /// Whether the stored cluster CA has the key of the provided one. Also true if there is nothing
+    /// to compare: for a backup, or if the operator has deleted the provided Secret since the import.
     async fn is_still_provided(
         &self,
         source: &KeySource,
@@ -173,6 +178,7 @@ impl SecretStore {
             KeySource::Backup { request, identity_secret, .. } => {
                 let identity = self.identity(identity_secret).await?;
                 let handover = find::<ConfigMap>(&self.api, &self.objects.restore()).await?;
+                // Like an empty ConfigMap, a missing one means that the restore has not started.
                 self.open_backup(handover.unwrap_or_default(), request, &identity)
             }
         }
@@ -218,8 +224,6 @@ impl SecretStore {
             return Err(awaited(format!("Pod {pod} has not restored the backup yet: {status}")));
         };
 
-        let number =
-            binary.get(restore::ADMIN_KUBECONFIG).and_then(|it| str::from_utf8(&it.0).ok()?.parse().ok());
         let mut later: Vec<Vec<u8>> = Vec::new();
         while let Some(bundle) = binary.get(&restore::later_keys(later.len())) {
             later.push(bundle.0.clone());
@@ -229,7 +233,7 @@ impl SecretStore {
             newest: &newest.0,
             later: &later,
             at_target: &at_target.0,
-            admin_kubeconfig: number.unwrap_or(1),
+            admin_kubeconfig: admin_kubeconfig_number(&binary),
         };
         Ok(ImportedKeys::from_backup(bundles, identity, request)?)
     }
@@ -247,15 +251,17 @@ impl SecretStore {
         Ok(found.map(|secret| secret.data.unwrap_or_default().into_iter().map(text).collect()))
     }
 
-    /// Writes `text` into the empty record of a new release. This precedes the keys, because Pods with
-    /// rejected values may still wait for their certificates. The record then keeps them from starting.
+    /// Writes `text` into the empty settings record of a new release.
+    ///
+    /// Call this before the keys are stored. Pods with rejected values may still be waiting for their
+    /// certificates, and only the record keeps them from starting once they get them.
     async fn fill_settings_record(&self, name: &str, text: String) -> Result<(), SecretStoreError> {
         let missing = || SecretStoreError::Awaited(format!("ConfigMap {name} has not been created yet"));
         let mut record = find::<ConfigMap>(&self.api, name).await?.ok_or_else(missing)?;
 
         let previous = record.data.get_or_insert_default().insert(SETTINGS_RECORD_KEY.to_owned(), text);
         // Any other content is from another replica, or from a process that has started since.
-        if previous.is_some_and(|previous| previous == "{}") {
+        if previous.is_some_and(|previous| previous == EMPTY_RECORD) {
             replace(&self.api, &record).await?;
         }
         Ok(())
@@ -276,4 +282,11 @@ impl SecretStore {
         create_only(&self.api, &self.creator, &record).await?;
         Ok(())
     }
+}
+
+/// The lowest admin kubeconfig number that undoes no revocation, from the restore ConfigMap.
+/// A missing or unreadable entry gives 1, the initial number, so that the bundle's own number applies.
+fn admin_kubeconfig_number(entries: &BTreeMap<String, ByteString>) -> u64 {
+    let text = entries.get(restore::ADMIN_KUBECONFIG).and_then(|entry| str::from_utf8(&entry.0).ok());
+    text.and_then(|text| text.parse().ok()).unwrap_or(1)
 }

@@ -82,7 +82,7 @@ impl Release {
 
         let bundle = pki_certificates::with_parents(&authority.bundle_pem);
         let number = self.authorized_number(present.as_ref(), keys.admin_kubeconfig()).await?;
-        let Some(server) = self.server(present.as_ref(), &bundle).await? else {
+        let Some(server) = self.server_url(present.as_ref(), &bundle).await? else {
             return Ok(Reconciled::Requeue);
         };
         let desired = Desired {
@@ -96,8 +96,8 @@ impl Release {
         let Some(mut secret) = present else {
             let metadata = ObjectMeta { name: Some(name), ..ObjectMeta::default() };
             let mut secret = Secret { metadata, type_: Some(TYPE.to_owned()), ..Secret::default() };
-            self.complete(&mut secret.metadata, anchor.as_ref());
-            secret.data = Some(self.fresh("the Secret does not exist", &desired, ca, instance)?);
+            self.apply_labels_and_owner(&mut secret.metadata, anchor.as_ref());
+            secret.data = Some(self.issue_kubeconfig("the Secret does not exist", &desired, ca, instance)?);
             return written(create_only(&self.api, &self.creator, &secret).await.map(drop));
         };
 
@@ -109,13 +109,13 @@ impl Release {
             )));
         }
 
-        let has_new_metadata = self.complete(&mut secret.metadata, anchor.as_ref());
+        let has_new_metadata = self.apply_labels_and_owner(&mut secret.metadata, anchor.as_ref());
         if let Some(reason) = rewrite_reason(&secret, &desired, OffsetDateTime::now_utc()) {
             // A replica with older keys would undo the write of a newer replica.
             if !self.is_in_sync().await? {
                 return Ok(Reconciled::Requeue);
             }
-            secret.data = Some(self.fresh(&reason, &desired, ca, instance)?);
+            secret.data = Some(self.issue_kubeconfig(&reason, &desired, ca, instance)?);
         } else {
             // Each stage of a CA rotation waits for this report.
             let in_use = AuthorityInUse {
@@ -125,6 +125,7 @@ impl Release {
             registry.authority(STATUS_NAME, in_use);
 
             if !has_new_metadata {
+                // Check again soon whether cluster-bootstrap has authorized the new number.
                 let is_revoking = number < keys.admin_kubeconfig();
                 return Ok(if is_revoking { Reconciled::Requeue } else { Reconciled::UpToDate });
             }
@@ -136,12 +137,15 @@ impl Release {
     /// Returns the sequence number to write. During a revocation, that is the stored number until
     /// cluster-bootstrap has bound a higher one.
     async fn authorized_number(&self, present: Option<&Secret>, desired: u64) -> Result<u64, ReconcileError> {
-        let mut number = present.and_then(|secret| admin_number(&text(secret))).unwrap_or(desired);
+        // Without a stored kubeconfig, there is no working number to keep during the wait.
+        let mut number = present.and_then(|secret| admin_number(&kubeconfig_text(secret))).unwrap_or(desired);
         if number < desired {
             let component = Component::ClusterBootstrap;
             for pod in list::<Pod>(&self.api, &selector(&self.objects, &[component])).await? {
-                let bound = self.status_of(&pod, component).await.bound_admin_kubeconfig();
-                number = number.max(bound.unwrap_or_default());
+                let reported = self.status_of(&pod, component).await.bound_admin_kubeconfig();
+                if let Some(bound) = reported {
+                    number = number.max(bound);
+                }
             }
         }
         Ok(number.min(desired))
@@ -153,8 +157,8 @@ impl Release {
         format!("{}.{}", self.api.namespace(), self.objects.release())
     }
 
-    /// Renders a kubeconfig with a new key and certificate.
-    fn fresh(
+    /// Returns the Secret's data for a kubeconfig with a new key and certificate, and logs `reason`.
+    fn issue_kubeconfig(
         &self,
         reason: &str,
         desired: &Desired<'_>,
@@ -175,13 +179,17 @@ impl Release {
 
     /// Returns the server URL to write. `None` means that the existing kubeconfig should stay until
     /// the API server certificates include a new address.
-    async fn server(&self, present: Option<&Secret>, bundle: &str) -> Result<Option<String>, ReconcileError> {
+    async fn server_url(
+        &self,
+        present: Option<&Secret>,
+        bundle: &str,
+    ) -> Result<Option<String>, ReconcileError> {
         let (address, since) = match self.addresses.server() {
             Server::Known(address) => return Ok(Some(format!("https://{address}"))),
             Server::Discovered(address, since) => (address, since),
         };
         let discovered = format!("https://{address}");
-        let is_in_use = present.is_some_and(|secret| text(secret).contains(&discovered));
+        let is_in_use = present.is_some_and(|secret| kubeconfig_text(secret).contains(&discovered));
         if is_in_use || since.elapsed() > NEW_ADDRESS_TIMEOUT {
             return Ok(Some(discovered));
         }
@@ -201,7 +209,11 @@ impl Release {
     }
 
     /// Applies the labels and the owner. Returns whether anything changed.
-    pub(super) fn complete(&self, metadata: &mut ObjectMeta, anchor: Option<&OwnerReference>) -> bool {
+    pub(super) fn apply_labels_and_owner(
+        &self,
+        metadata: &mut ObjectMeta,
+        anchor: Option<&OwnerReference>,
+    ) -> bool {
         let mut changed = self.owner.apply(metadata, anchor);
 
         let mut desired = recommended(Some(&self.objects), Component::CertificateAuthority);
@@ -217,7 +229,7 @@ impl Release {
 
 /// Returns why the kubeconfig must be rewritten, or `None` if it is up to date.
 fn rewrite_reason(secret: &Secret, desired: &Desired<'_>, now: OffsetDateTime) -> Option<String> {
-    let text = text(secret);
+    let text = kubeconfig_text(secret);
     let wrong = |reason: &str| Some(reason.to_owned());
 
     let inside = embedded_certificates(&text);
@@ -245,7 +257,8 @@ fn rewrite_reason(secret: &Secret, desired: &Desired<'_>, now: OffsetDateTime) -
     }
 }
 
-fn text(secret: &Secret) -> String {
+/// The kubeconfig in `secret`, which is empty if the entry is missing.
+fn kubeconfig_text(secret: &Secret) -> String {
     let value = secret.data.as_ref().and_then(|data| data.get(KUBECONFIG_KEY));
     value.map(|value| String::from_utf8_lossy(&value.0).into_owned()).unwrap_or_default()
 }

@@ -50,6 +50,8 @@ pub(super) fn serving(pods: &[Pod]) -> Vec<SocketAddr> {
     addresses.map(|address| SocketAddr::new(address, ports::KUBE_APISERVER)).collect()
 }
 
+/// Whether a TLS handshake with `address` for `name` succeeds under `bundle_pem`. Every failure counts
+/// as no, including an unusable bundle and a timeout.
 async fn presents_name(address: SocketAddr, name: &SubjectAltName, bundle_pem: &str) -> bool {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(bundle_pem.as_bytes()).flatten() {

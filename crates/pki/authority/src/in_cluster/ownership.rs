@@ -26,6 +26,7 @@ pub(super) struct Owner {
     api: ManagementApi,
     name: String,
     presence: Presence,
+    /// Whether the key Secrets, the records and etcd's claims get no owner, to survive an uninstall.
     pub(super) keep_state: bool,
 }
 
@@ -37,7 +38,8 @@ struct Presence {
 }
 
 impl Presence {
-    /// Whether the anchor was deleted recently, which suggests that an uninstall is in progress.
+    /// Records whether the anchor `exists`. Returns whether it was deleted recently, which suggests
+    /// that an uninstall is in progress.
     fn was_just_deleted(&self, exists: bool, now: Instant) -> bool {
         if exists {
             self.existed.set(true);
@@ -45,6 +47,7 @@ impl Presence {
             return false;
         }
 
+        // An anchor that this replica has never seen may not be part of the chart.
         if !self.existed.get() {
             return false;
         }

@@ -8,6 +8,9 @@ use net::health::{ProbeOutcome, Reason, StatusRegistry};
 
 use super::reconcile::TaskError;
 
+/// The task that publishes the trust bundles. A replica is not ready until this task has succeeded.
+pub(super) const TRUST_TASK: &str = "trust";
+
 /// The latest result of each task.
 #[derive(Debug)]
 pub(super) struct Reports {
@@ -17,6 +20,7 @@ pub(super) struct Reports {
 
 #[derive(Debug)]
 struct Report {
+    /// Whether readiness depends on the task.
     required: bool,
     error: Option<Failure>,
 }
@@ -47,7 +51,7 @@ impl Reports {
         self.registry.failure(task, problem);
     }
 
-    /// Whether the replica is ready.
+    /// Whether the replica is ready: no required task is failing, and [`TRUST_TASK`] has run.
     pub(super) fn readiness(&self) -> ProbeOutcome {
         let last = self.last.borrow();
         let errors: Vec<String> = last
@@ -59,7 +63,7 @@ impl Reports {
             return ProbeOutcome::Failed(errors.join("; "));
         }
 
-        if last.contains_key("trust") {
+        if last.contains_key(TRUST_TASK) {
             ProbeOutcome::Passed
         } else {
             ProbeOutcome::Failed("trust: not checked yet".to_owned())

@@ -79,7 +79,9 @@ impl TaskError {
 
 /// What starts a pass, besides a change of the object.
 pub(super) struct Triggers<'a> {
+    /// Starts a pass when it is notified.
     pub(super) wake: &'a Notify,
+    /// The time between passes while the object is up to date, before jitter.
     pub(super) resync: Duration,
 }
 
@@ -120,6 +122,7 @@ pub(super) async fn reconcile_forever<K: Object>(
             let progress = outcome.as_ref().ok().copied();
             report(outcome.map(drop).map_err(TaskError::Reconcile));
 
+            // After a write or a failure, no trigger may cut the backoff short.
             let delay = match progress {
                 Some(Reconciled::Written) => {
                     last_write = Instant::now();
@@ -128,6 +131,7 @@ pub(super) async fn reconcile_forever<K: Object>(
                 }
                 Some(Reconciled::UpToDate) => jitter(triggers.resync),
                 Some(Reconciled::Requeue) => REQUEUE_DELAY,
+                // The pass has failed.
                 None => {
                     tokio::time::sleep(failures.next_delay()).await;
                     continue;
@@ -153,7 +157,8 @@ pub(super) async fn reconcile_forever<K: Object>(
     }
 }
 
-/// Treats a conflict as a write by another replica, which the next pass verifies.
+/// Turns the `outcome` of a write into the result of a pass. A conflict counts as a write by another
+/// replica, which the next pass verifies.
 pub(super) fn written(outcome: Result<(), ManagementError>) -> Result<Reconciled, ReconcileError> {
     match outcome {
         Err(error) if !error.is_conflict() => Err(error.into()),

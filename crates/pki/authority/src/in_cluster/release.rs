@@ -24,15 +24,21 @@ pub(super) const LONGEST_RETRY: Duration = Duration::from_secs(10);
 pub(super) struct Release {
     pub(super) api: ManagementApi,
     pub(super) objects: ReleaseObjects,
+    /// The Pod's UID, which distinguishes this replica's writes from those of other replicas.
     pub(super) creator: String,
+    /// Where missing keys come from. Without a source, they are generated.
     pub(super) key_source: Option<KeySource>,
+    /// Whether to maintain the Secret with the metrics client certificate.
     pub(super) metrics_client: bool,
     pub(super) client_secrets: Vec<ClientSecret>,
     pub(super) token_algorithm: Option<pki_certificates::TokenAlgorithm>,
     pub(super) owner: Owner,
+    /// The name of etcd's StatefulSet. Without it, no claims get an owner.
     pub(super) etcd_stateful_set: Option<String>,
     pub(super) addresses: Addresses,
+    /// The Service whose addresses go into the certificates of the konnectivity servers.
     pub(super) konnectivity_service: Option<String>,
+    /// The ConfigMap of the settings record, if the release has one.
     pub(super) settings_record: Option<String>,
     pub(super) reports: Reports,
     pub(super) health: HealthClient,
@@ -54,10 +60,18 @@ pub(super) struct Release {
 #[derive(Debug)]
 pub(super) struct ClientSecret {
     pub(super) name: String,
-    /// The name of the scoped kubeconfig. `None` stands for Cluster API's CA bundle.
-    pub(super) client: Option<String>,
+    pub(super) kind: ClientSecretKind,
     /// Wakes its reconciler when the CAs may have changed.
     pub(super) due: Notify,
+}
+
+/// What a [`ClientSecret`] holds.
+#[derive(Debug)]
+pub(super) enum ClientSecretKind {
+    /// The scoped kubeconfig of the client with this name.
+    ScopedKubeconfig(String),
+    /// The bundle of the cluster CA, for Cluster API.
+    ClusterApiBundle,
 }
 
 impl ClientSecret {
@@ -66,10 +80,14 @@ impl ClientSecret {
         let mut secrets = Vec::new();
         for client in kubeconfigs {
             let name = objects.scoped_kubeconfig(&client);
-            secrets.push(Self { name, client: Some(client), due: Notify::new() });
+            secrets.push(Self { name, kind: ClientSecretKind::ScopedKubeconfig(client), due: Notify::new() });
         }
         if cluster_api {
-            secrets.push(Self { name: objects.cluster_api_bundle(), client: None, due: Notify::new() });
+            secrets.push(Self {
+                name: objects.cluster_api_bundle(),
+                kind: ClientSecretKind::ClusterApiBundle,
+                due: Notify::new(),
+            });
         }
         secrets
     }

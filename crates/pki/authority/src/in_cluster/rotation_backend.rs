@@ -39,6 +39,7 @@ const DEAD_POD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Stores rotation stages in Secrets, and finds instances by listing the release's Pods.
 pub(super) struct ClusterBackend {
     pub(super) release: Rc<Release>,
+    /// The data of each key Secret, as this replica last read or wrote it.
     pub(super) contents: Rc<RefCell<BTreeMap<KeySetId, Data>>>,
     pub(super) keys: Rc<AuthorityKeys>,
     /// Wakes the reconciler of the trust ConfigMap.
@@ -48,7 +49,8 @@ pub(super) struct ClusterBackend {
 }
 
 impl ClusterBackend {
-    /// Has the keys read again, because another replica has stored newer ones.
+    /// Returns the error for a write that another replica has preceded, and requests a refresh to get
+    /// that replica's keys.
     fn conflict(&self) -> StoreError {
         self.keys.refresh_due.notify_one();
         StoreError::Conflict
@@ -62,6 +64,7 @@ impl RotationBackend for ClusterBackend {
         if self.release.rolled_back.get() {
             return Err(DesiredError::RolledBack { trust: self.release.objects.trust() });
         }
+        // In a release, only the command line requests key numbers.
         Ok(DesiredKeys::default())
     }
 
@@ -136,7 +139,7 @@ impl RotationBackend for ClusterBackend {
 }
 
 impl Release {
-    /// Reads the `/statusz` of a Pod.
+    /// Reads the `/statusz` of a Pod. Without an address or after any error, it counts as unresponsive.
     pub(super) async fn status_of(&self, pod: &Pod, component: Component) -> InstanceStatus {
         let document = match address_of(pod) {
             Some(endpoint) => self.health.status(&endpoint).await.ok(),
@@ -146,6 +149,7 @@ impl Release {
     }
 
     /// Rereads the key Secrets on demand, and adopts stages that another replica has stored.
+    /// Never returns, so `T` can be any type.
     pub(super) async fn refresh_keys<T>(
         &self,
         keys: &AuthorityKeys,
@@ -215,9 +219,11 @@ impl Release {
             return;
         }
 
-        let nothing = BTreeMap::new();
-        let reading = Contents { secrets: &nothing, named: &|id| id.secret(&self.objects) };
-        let Ok(stored) = reading.stored_keys(id, data) else { return };
+        // Decoding needs no other Secret. The reconciler of the Secrets reports one that is damaged.
+        let no_secrets = BTreeMap::new();
+        let decoder = Contents { secrets: &no_secrets, named: &|id| id.secret(&self.objects) };
+        let Ok(stored) = decoder.stored_keys(id, data) else { return };
+
         let position = stored.position();
         let known = keys.stored(id).map(|known| known.position());
         let is_later = known.is_none_or(|known| position.is_later_than(&known));
@@ -227,7 +233,9 @@ impl Release {
 
         // Do not log updates of the elapsed time.
         let generation = position.generation;
-        if known.is_none_or(|known| known.generation != generation || known.stage != position.stage) {
+        let has_advanced =
+            known.is_none_or(|known| known.generation != generation || known.stage != position.stage);
+        if has_advanced {
             tracing::info!(key_set = %id, generation, "another replica advanced the rotation");
         }
 
@@ -293,7 +301,7 @@ fn has_run(container: &ContainerStatus) -> bool {
 }
 
 /// Whether only the Pod's API object remains. The local clock may be ahead of the deletion
-/// timestamp, so a Pod that still responds counts as running.
+/// timestamp, so a Pod that still responds counts as running. `now` is in Unix seconds.
 fn is_gone(pod: &Pod, seen: &InstanceStatus, now: i64) -> bool {
     let deleted = pod.metadata.deletion_timestamp.as_ref().map(|time| time.0.as_second());
     let overdue =
@@ -301,6 +309,7 @@ fn is_gone(pod: &Pod, seen: &InstanceStatus, now: i64) -> bool {
     overdue && !seen.responds()
 }
 
+/// The URL of the Pod's health server, or `None` if the Pod has no IP address.
 fn address_of(pod: &Pod) -> Option<String> {
     let address: std::net::IpAddr = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
     Some(format!("http://{}", std::net::SocketAddr::new(address, ports::HEALTH)))

@@ -41,7 +41,8 @@ impl Contents<'_> {
     /// Verifies the Secrets, and returns the first Secret with the manifest added. `None` if the
     /// first Secret does not exist.
     pub(super) fn with_manifest(&self, now: OffsetDateTime) -> Result<Option<Secret>, SecretStoreError> {
-        self.assemble()?;
+        // The manifest must not vouch for unusable keys.
+        let _verified = self.assemble()?;
 
         let manifest = Manifest {
             format_version: FORMAT_VERSION,
@@ -69,11 +70,13 @@ impl Contents<'_> {
         let mut stored = BTreeMap::new();
         for (id, secret) in self.secrets {
             let content = self.stored_keys(*id, data(secret))?;
-            match (content.verify_checksum(*id, &manifest_hash), &manifest) {
-                (Some(false), _) => return Err(SecretStoreError::Swapped { secret: (self.named)(*id) }),
+            if let Some(is_valid) = content.verify_checksum(*id, &manifest_hash) {
+                if !is_valid {
+                    return Err(SecretStoreError::Swapped { secret: (self.named)(*id) });
+                }
+            } else if let Some(manifest) = &manifest {
                 // Initial keys have no checksum. The manifest covers them, once it exists.
-                (None, Some(manifest)) => self.verify_initial(*id, data(secret), &content, manifest)?,
-                (Some(true), _) | (None, None) => {}
+                self.verify_initial(*id, data(secret), &content, manifest)?;
             }
             stored.insert(*id, content);
         }
@@ -132,6 +135,7 @@ impl Contents<'_> {
                 let key = self.text(id, data, files::LEAF_KEY)?;
                 return Ok(StoredKeys { rotation, ..StoredKeys::initial_authority(certificate, key) });
             }
+            // Every rotated CA has the entries of the cluster-signing set, and its bundle.
             KeySetId::Authority(_) => self.shared_keys(id, SharedKeySet::ClusterSigning, data)?,
         };
 
@@ -141,6 +145,7 @@ impl Contents<'_> {
         Ok(StoredKeys { keys, rotation, checksum })
     }
 
+    /// Parses the manifest in the first Secret. Returns `None` if it has not been written yet.
     pub(super) fn manifest(&self) -> Result<Option<Manifest>, SecretStoreError> {
         let Some(content) = self.secrets.get(&ORDER[0]).and_then(|first| data(first).get(MANIFEST)) else {
             return Ok(None);
@@ -180,6 +185,7 @@ impl Contents<'_> {
         Ok(SharedKeys { generation, files })
     }
 
+    /// The entry `key` as text. An empty entry counts as missing.
     fn text(&self, id: KeySetId, data: &Data, key: &str) -> Result<String, SecretStoreError> {
         let content = data.get(key).filter(|content| !content.0.is_empty());
         let content = content.ok_or_else(|| self.damaged(id, format!("{key} is missing")))?;
@@ -214,7 +220,9 @@ pub(super) fn pair_data(certificate: String, key: String) -> Data {
 /// Encodes a CA or shared key set, without the manifest.
 pub(super) fn stored_data(id: KeySetId, stored: &StoredKeys) -> Data {
     let mut data = shared_data(stored.keys.clone());
-    if matches!(id, KeySetId::Authority(_)) && stored.checksum.is_none() {
+    let is_initial_authority = matches!(id, KeySetId::Authority(_)) && stored.checksum.is_none();
+    if is_initial_authority {
+        // The result must equal that of `pair_data`, which created the Secret.
         data.remove(SharedKeySet::GENERATION);
     }
     if let Some(rotation) = &stored.rotation {

@@ -32,11 +32,8 @@ pub(super) fn step(present: &BTreeSet<KeySetId>, has_manifest: bool) -> Step<'st
     }
 
     // A manifest or a gap in the order shows that the missing Secrets once existed.
-    if has_manifest || present.len() != created {
-        Step::Fail(missing)
-    } else {
-        Step::Create(&ORDER[created..])
-    }
+    let has_gap = present.len() != created;
+    if has_manifest || has_gap { Step::Fail(missing) } else { Step::Create(&ORDER[created..]) }
 }
 
 impl KeySetId {

@@ -43,6 +43,7 @@ impl Release {
     ) -> std::convert::Infallible {
         let first = ORDER[0].secret(&self.objects);
         let due = Notify::new();
+        // The names of the records that each pass has not found, for `poll_records`.
         let missing = watch::Sender::new(Vec::new());
 
         let reconciling = reconcile_forever::<Secret>(
@@ -62,7 +63,10 @@ impl Release {
     }
 
     /// Notifies `due` when a `missing` record appears, so that it gets its owner before a possible
-    /// uninstall. A whole pass is ten requests, and many installs at once would repeat it for minutes.
+    /// uninstall.
+    ///
+    /// This reads only the missing records. Repeating the whole pass would take ten requests each
+    /// time, and would go on for minutes when many releases are installed at once.
     async fn poll_records(
         &self,
         mut missing: watch::Receiver<Vec<String>>,
@@ -81,7 +85,8 @@ impl Release {
     }
 
     /// Reads the Secrets in turn, and notifies `due` of a difference. This is the only frequent
-    /// request of an idle replica, so it also detects an outage or a revoked permission.
+    /// request of an idle replica, so it also detects an outage or a revoked permission. A failed
+    /// read only starts the self-check, which reads no Secret.
     async fn poll_secrets(
         &self,
         contents: &RefCell<BTreeMap<KeySetId, Data>>,
@@ -124,9 +129,10 @@ impl Release {
         contents: &RefCell<BTreeMap<KeySetId, Data>>,
         missing: &watch::Sender<Vec<String>>,
     ) -> Result<Reconciled, ReconcileError> {
+        // Without an anchor, the steps below remove the owner, so the objects survive an uninstall.
         let anchor = if self.owner.keep_state { None } else { self.owner.reference().await? };
         let mut outcome = Reconciled::UpToDate;
-        let mut changed = Vec::new();
+        let mut modified = Vec::new();
 
         for id in ORDER {
             let name = id.secret(&self.objects);
@@ -149,7 +155,7 @@ impl Release {
             let is_known = same_keys(secret.data.as_ref(), &known)
                 || known_before.is_some_and(|before| same_keys(secret.data.as_ref(), &before));
             if !is_known {
-                changed.push(store.named(id));
+                modified.push(store.named(id));
             }
             self.own(&mut secret, anchor.as_ref(), &mut outcome).await?;
         }
@@ -157,14 +163,14 @@ impl Release {
         missing.send_replace(self.own_records(anchor.as_ref(), &mut outcome).await?);
         self.own_claims(anchor.as_ref()).await?;
 
-        if changed.is_empty() {
+        if modified.is_empty() {
             return Ok(outcome);
         }
         Err(ReconcileError::Blocked(format!(
             "Secret {} was modified, and this replica still uses the keys that it read earlier; restore \
              the Secret (if the change is intended, stop all replicas, delete ConfigMap {} and restart all \
              components)",
-            changed.join(", "),
+            modified.join(", "),
             self.objects.trust()
         )))
     }
@@ -188,7 +194,8 @@ impl Release {
         Ok(awaited)
     }
 
-    /// Returns etcd's claims, without copies that have the same labels.
+    /// Returns the claims of etcd's StatefulSet, which are named `data-<StatefulSet>-<ordinal>`. The
+    /// labels alone are not enough, because a copy of a claim can have them too.
     async fn claims(&self) -> Result<Vec<PersistentVolumeClaim>, ReconcileError> {
         let Some(stateful_set) = &self.etcd_stateful_set else { return Ok(Vec::new()) };
         let mut claims =
@@ -201,6 +208,8 @@ impl Release {
         Ok(claims)
     }
 
+    /// Sets or removes the anchor as the owner of etcd's claims.
+    ///
     /// Uses a patch, because an update would drop immutable fields that this version does not know.
     async fn own_claims(&self, anchor: Option<&OwnerReference>) -> Result<(), ReconcileError> {
         for mut claim in self.claims().await? {
@@ -213,7 +222,7 @@ impl Release {
         Ok(())
     }
 
-    /// Sets or removes the anchor as the owner of `object`.
+    /// Sets or removes the anchor as the owner of `object`. A write sets `outcome` to `Written`.
     async fn own<K: Object + Resource<DynamicType = ()>>(
         &self,
         object: &mut K,

@@ -26,6 +26,9 @@ use crate::{AuthorityKeys, Origin};
 const PAIR: &str = "kubernetes.io/tls";
 /// The type of Secrets that hold a shared key set.
 const OPAQUE: &str = "Opaque";
+/// Opening the keys takes up to three passes: create, write the manifest, read. Three more allow for
+/// concurrent replicas.
+const MAX_PASSES: usize = 6;
 
 /// The key Secrets of one release.
 #[derive(Debug, Clone)]
@@ -56,11 +59,10 @@ impl SecretStore {
         now: OffsetDateTime,
     ) -> Result<OpenedSecrets, SecretStoreError> {
         let mut origin = Origin::Existing;
-        let mut missing_before = false;
-        let mut behind_before = false;
+        let mut has_reread_missing = false;
+        let mut has_reread_rollback = false;
 
-        // Three passes (create, write the manifest, read), and three more for concurrent replicas.
-        for _attempt in 0..6 {
+        for _pass in 0..MAX_PASSES {
             let read_from = Instant::now();
             let secrets = self.read().await?;
             let has_manifest = self.contents(&secrets, |contents| contents.has_manifest());
@@ -69,9 +71,10 @@ impl SecretStore {
                 Step::Read => {
                     let keys = self.contents(&secrets, |contents| contents.assemble())?;
                     let checked = self.reject_rollback(&keys, &self.published().await?);
-                    // Another replica may have stored and published the next stage since this read.
-                    if checked.is_err() && !behind_before {
-                        behind_before = true;
+                    // Read once more before reporting a rollback. Another replica may have stored and
+                    // published the next stage since this read.
+                    if checked.is_err() && !has_reread_rollback {
+                        has_reread_rollback = true;
                         continue;
                     }
                     checked?;
@@ -93,9 +96,10 @@ impl SecretStore {
                 }
                 // Read again, because another replica may have been creating Secrets during the
                 // read.
-                Step::Fail(_) if !missing_before => missing_before = true,
+                Step::Fail(_) if !has_reread_missing => has_reread_missing = true,
                 Step::Fail(missing) => {
-                    // A newer format may have other Secrets, which is no reason to delete the rest.
+                    // A newer format may have other Secrets. Reading the manifest reports such a
+                    // format first, because the error below suggests deleting the remaining Secrets.
                     self.contents(&secrets, |contents| contents.manifest())?;
                     let left = secrets.keys().map(|id| id.secret(&self.objects)).collect();
                     let missing = missing.iter().map(|id| self.named(*id)).collect();
@@ -132,6 +136,7 @@ impl SecretStore {
         })
     }
 
+    /// The generations in the trust ConfigMap. If it has none, no key set counts as rolled back.
     async fn published(&self) -> Result<PublishedGenerations, SecretStoreError> {
         let generations = self.trust_data().await?.remove(files::GENERATIONS).unwrap_or_default();
         Ok(PublishedGenerations::parse(generations.as_bytes()))
@@ -169,6 +174,7 @@ impl SecretStore {
         Ok(secrets)
     }
 
+    /// Generates a key set, and stores it unless its Secret exists.
     async fn create(&self, id: KeySetId, now: OffsetDateTime) -> Result<Creation, SecretStoreError> {
         let data = match id {
             KeySetId::Authority(authority) => {
@@ -216,6 +222,7 @@ impl SecretStore {
         }
     }
 
+    /// Calls `inspect` with a view of `secrets` whose errors name this release's Secrets.
     pub(super) fn contents<T>(
         &self,
         secrets: &BTreeMap<KeySetId, Secret>,

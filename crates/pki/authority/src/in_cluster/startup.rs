@@ -16,7 +16,9 @@ use crate::{ImportError, Origin};
 /// The key Secrets exist and are valid.
 pub(super) struct KeysOpened {
     pub(super) store: SecretStore,
+    /// Where missing keys come from. Without a source, they are generated.
     pub(super) source: Option<super::import::KeySource>,
+    /// The names that an imported CA must be allowed to sign.
     pub(super) names: crate::ServedNames,
     pub(super) registry: StatusRegistry,
     /// The last logged error that needs an operator.
@@ -37,6 +39,7 @@ impl Condition for KeysOpened {
     async fn check(&mut self) -> CheckResult<OpenedSecrets> {
         let result = self.open(OffsetDateTime::now_utc()).await;
 
+        // Rejected values are shown as a problem with a remedy. Any other result clears it.
         let rejection = match &result {
             Err(SecretStoreError::Import(ImportError::Values { message, remedy })) => {
                 Some(Problem::new(Reason::ChangeRejected, message, remedy))
@@ -104,12 +107,14 @@ impl Condition for AuthenticationWorks<'_> {
     }
 }
 
-/// A Service has been read, or does not exist. Without its load balancer addresses, a
-/// new replica would cause certificates that already have them to be reissued without them.
+/// A Service has been read, or is known not to exist. A missing Service has no names.
+///
+/// A replica must know the Service's addresses before it signs. Otherwise, certificates that already
+/// include them would be reissued without them.
 pub(super) struct ServiceRead<'a> {
     pub(super) api: &'a ManagementApi,
     pub(super) service: String,
-    /// Selects the names.
+    /// Extracts the addresses that certificates must include.
     pub(super) names: fn(&Service) -> Vec<SubjectAltName>,
 }
 

@@ -35,6 +35,7 @@ impl Release {
         desired.insert(files::GENERATIONS.to_owned(), self.published.borrow().to_json());
 
         let Some(mut present) = find::<ConfigMap>(&self.api, &self.objects.trust()).await? else {
+            // Deleting the ConfigMap is how an operator accepts a rollback of the Secrets.
             self.rolled_back.set(false);
             return self.create_trust(desired, anchor.as_ref()).await;
         };
@@ -42,6 +43,7 @@ impl Release {
         if let Some(text) = generations_in(&present) {
             let found = PublishedGenerations::parse(text.as_bytes());
             if let Some(number) = found.admin_kubeconfig {
+                // This may raise the number in this replica's generations, so render them again.
                 self.adopt_revocation(keys, number);
                 desired.insert(files::GENERATIONS.to_owned(), self.published.borrow().to_json());
             }
@@ -139,6 +141,7 @@ impl Release {
                 tracing::warn!(config_map = self.objects.trust(), "restored modified trust bundles");
             }
             Ok(_) => {}
+            // Another writer was first. The next pass verifies what it wrote.
             Err(error) if error.is_conflict() => {}
             Err(error) => return Err(error.into()),
         }

@@ -146,7 +146,9 @@ pub(crate) struct Rotations<P> {
     backend: P,
     settings: RotationSettings,
     registry: StatusRegistry,
+    /// The last progress line of each rotation, so that only changes are logged.
     last_logged: RefCell<BTreeMap<RotationTarget, String>>,
+    /// The zero point of [`Moment::monotonic`].
     started: Instant,
     timers: RefCell<StageTimers>,
     polls: RefCell<BTreeMap<RotationTarget, LastPoll>>,
@@ -194,6 +196,7 @@ impl<P: RotationBackend> Rotations<P> {
                         let waiting_for = self.advance(target, &position, number, now).await;
                         self.report(target, number, waiting_for);
                     }
+                    // The requested number is unknown, and 0 requests no rotation.
                     Err(error) => self.report(target, 0, Some(error_chain(error))),
                 }
             }
@@ -228,7 +231,8 @@ impl<P: RotationBackend> Rotations<P> {
         Some(Position { elapsed: same_stage.filter_map(|position| position.elapsed).min(), ..first })
     }
 
-    /// Takes one step of a rotation. Returns what the rotation is waiting for.
+    /// Takes one step of a rotation toward key number `desired`. Returns what the rotation is waiting
+    /// for, or `None` if it is idle or has just entered a stage.
     async fn advance(
         &self,
         target: RotationTarget,
@@ -275,7 +279,7 @@ impl<P: RotationBackend> Rotations<P> {
     }
 
     /// Reports a rotation as stalled once it has had any obstacle for 2 minutes without a break.
-    /// `obstacle` completes the phrase "the certificate authority".
+    /// `obstacle` completes the phrase "the certificate authority". `None` clears the report.
     fn report_obstacle(&self, target: RotationTarget, obstacle: Option<String>) {
         let problem = obstacle.map(|obstacle| {
             let message =
@@ -283,7 +287,8 @@ impl<P: RotationBackend> Rotations<P> {
             let remedy = "repair the instance or object in the message, and check that no network policy \
                           blocks the certificate authority; the rotation then continues";
 
-            // `RotationInProgress` decides whether `wait` waits.
+            // The `wait` command only reports this problem. Whether it keeps waiting for the rotation
+            // depends on `RotationInProgress`.
             Problem { on_wait: OnWait::Report, ..Problem::new(Reason::Stalled, message, remedy) }
         });
         self.registry.stall(&format!("rotation of the {}", target.plural()), problem);
@@ -335,6 +340,7 @@ impl<P: RotationBackend> Rotations<P> {
 
         let confirmations: Vec<Confirmation> =
             statuses.iter().map(|status| self.confirmation(target, position, status)).collect();
+        // The highest generation with which an instance reports having re-encrypted etcd's data.
         let rewritten = statuses.iter().filter_map(InstanceStatus::rewritten).max();
         let wait_times = self.wait_times(target);
         let planned =
@@ -397,7 +403,8 @@ impl<P: RotationBackend> Rotations<P> {
         self.dropped_authority.set(Some(position.key));
 
         // A tenant can block the removal, but must not block the next rotation with it.
-        if desired <= position.in_use() && !is_authority_removed(position.key, statuses) {
+        let is_next_requested = desired > position.in_use();
+        if !is_next_requested && !is_authority_removed(position.key, statuses) {
             return Step::Wait(AUTHORITY_REMOVAL.to_owned());
         }
         next
@@ -448,7 +455,7 @@ impl<P: RotationBackend> Rotations<P> {
     }
 
     /// Stores the next stage of one key set, unless an earlier attempt or another replica already
-    /// did.
+    /// did. The error says what the rotation is waiting for.
     async fn enter(
         &self,
         id: KeySetId,
@@ -491,11 +498,7 @@ impl<P: RotationBackend> Rotations<P> {
 
     /// The generations and signers to publish.
     pub(crate) fn published(&self) -> PublishedGenerations {
-        let authorities = self.position(RotationTarget::CertificateAuthorities, self.moment());
-        // The CA that the last finished rotation retired. `dropped_authority` is ahead of it during
-        // the last stage of a rotation, but does not survive a restart.
-        let rotated = authorities.filter(|it| it.key > 1).map(|it| it.key - 1);
-
+        let retired_authority = self.retired_authority();
         let encryption = self.position(RotationTarget::Encryption, self.moment());
         let wait_times = self.wait_times(RotationTarget::Encryption);
 
@@ -505,9 +508,20 @@ impl<P: RotationBackend> Rotations<P> {
             rewrite_stored: encryption.and_then(|position| position.rewrite_generation(wait_times)),
             encryption_keys: self.keys.encryption_key_names(),
             admin_kubeconfig: Some(self.keys.admin_kubeconfig()),
-            retired_authority: rotated.max(self.dropped_authority.get()),
+            retired_authority,
             restored: self.keys.are_restored(),
         }
+    }
+
+    /// The number of the newest CA that is no longer trusted, or `None` if no CA was retired yet.
+    fn retired_authority(&self) -> Option<u64> {
+        // The rotation to CA `key` has retired the CA before it. The first CA has the number 1.
+        let position = self.position(RotationTarget::CertificateAuthorities, self.moment());
+        let by_finished_rotation = position.filter(|it| it.key > 1).map(|it| it.key - 1);
+
+        // `dropped_authority` is ahead of that in the last stage of a rotation, but does not survive
+        // a restart. `max` prefers any number to `None`.
+        by_finished_rotation.max(self.dropped_authority.get())
     }
 
     /// The generation of each key set, by its published name.
@@ -551,7 +565,8 @@ impl<P: RotationBackend> Rotations<P> {
         }
     }
 
-    /// Explains why the requested algorithm does not sign, if key number `key` has another one.
+    /// Returns a problem if the current service account key, whose number is `key`, does not have the
+    /// requested algorithm. Only a rotation changes the algorithm.
     fn unapplied_algorithm(&self, key: u64) -> Option<Problem> {
         let requested = self.settings.token_algorithm?;
         let stored = self.keys.stored(KeySetId::Shared(SharedKeySet::ServiceAccount))?;

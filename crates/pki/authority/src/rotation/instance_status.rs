@@ -21,8 +21,10 @@ pub(crate) struct InstanceStatus {
     answer: Result<StatusDocument, Unconfirmed>,
 }
 
-/// Maximum length of a foreign name in a status message. Instance names are never longer.
+/// How much of an unexpected instance name a status message shows. No valid name is longer.
 const MAX_NAME_LENGTH: usize = 63;
+/// The generation of keys that have never been rotated.
+const FIRST_GENERATION: u64 = 1;
 
 impl InstanceStatus {
     /// Records the response from the address of instance `name`. A document with another name is
@@ -52,7 +54,7 @@ impl InstanceStatus {
             .copied()
     }
 
-    /// A document of another version confirms nothing, although the instance responds.
+    /// The status document, or why it confirms nothing: it is missing, or has an unknown version.
     fn document(&self) -> Result<&StatusDocument, Unconfirmed> {
         let document = self.answer.as_ref().map_err(Unconfirmed::clone)?;
         if document.signals.are_known() { Ok(document) } else { Err(Unconfirmed::UnknownVersion) }
@@ -84,7 +86,7 @@ impl InstanceStatus {
         }
 
         for id in Authority::ALL.map(KeySetId::Authority) {
-            let generation = keys.stored(id).map_or(1, |stored| stored.keys.generation);
+            let generation = keys.stored(id).map_or(FIRST_GENERATION, |stored| stored.keys.generation);
             self.has_generation(&id.published_name(), generation)
                 .map_err(|found| Unconfirmed::NotBackedUp { id, found: Box::new(found) })?;
         }
@@ -109,22 +111,29 @@ impl InstanceStatus {
         }
 
         for (name, in_use) in &document.authorities {
-            let owner = name.split_once('/').map_or(name.as_str(), |(owner, _)| owner);
-            let known = Authority::ALL.into_iter().find(|authority| authority.name() == owner);
-            let Some(present) = known.and_then(|known| keys.authority(known)) else { continue };
-            check_in_use(name, in_use, &present)?;
+            if let Some(current) = rotated_authority(name).and_then(|it| keys.authority(it)) {
+                check_in_use(name, in_use, &current)?;
+            }
         }
 
         if self.component == Component::KubeControllerManager {
             let signing = SharedKeySet::ClusterSigning;
-            let generation = keys.shared(signing).map_or(1, |keys| keys.generation);
+            let generation = keys.shared(signing).map_or(FIRST_GENERATION, |keys| keys.generation);
             self.has_keys(signing, generation).map_err(|_| Unconfirmed::SignsWithOldAuthority)?;
         }
         Ok(())
     }
 }
 
-/// Holds back the removal of an encryption key until an API server has found no use of it in etcd.
+/// The CA to which an entry of a status document refers, such as `cluster` or `cluster/SECRET`.
+/// Returns `None` for entries that rotations ignore, such as `files/etcd` for a CA from files.
+fn rotated_authority(entry: &str) -> Option<Authority> {
+    let name = entry.split_once('/').map_or(entry, |(name, _)| name);
+    Authority::ALL.into_iter().find(|authority| authority.name() == name)
+}
+
+/// Delays the removal of an encryption key until an API server has found no use of it in etcd.
+/// If re-encryption fails, adds that failure to the message of any wait.
 pub(crate) fn wait_for_stored_objects(step: Step, generation: u64, statuses: &[InstanceStatus]) -> Step {
     let awaited = match step {
         Step::Enter(Stage::Settled) if !is_scanned(generation, statuses) => {
@@ -154,7 +163,8 @@ fn detail(statuses: &[InstanceStatus], component: Component, name: &str) -> Opti
     statuses.iter().find_map(|status| status.document_of(component)?.details.get(name)).cloned()
 }
 
-/// Returns whether CA `number` has left the hosted cluster. Without cluster-bootstrap, nothing waits.
+/// Whether a cluster-bootstrap replica has removed CA `number` from the hosted cluster. Also true if
+/// there is no replica, so that the rotation does not wait for one.
 pub(crate) fn is_authority_removed(number: u64, statuses: &[InstanceStatus]) -> bool {
     let mut replicas =
         statuses.iter().filter(|status| status.component == Component::ClusterBootstrap).peekable();
@@ -162,10 +172,12 @@ pub(crate) fn is_authority_removed(number: u64, statuses: &[InstanceStatus]) -> 
         || replicas.any(|it| it.has_generation(PublishedGenerations::RETIRED_AUTHORITY, number).is_ok())
 }
 
-/// Combines the reports of all cluster-bootstrap replicas. Without any replica, nothing waits.
+/// Finds out from cluster-bootstrap whether nodes depend on the old CA. The nodes count as moved
+/// unless a replica lists some or has no report for the new CA.
 pub(crate) fn nodes(statuses: &[InstanceStatus], keys: &AuthorityKeys) -> Nodes {
     let cluster = keys.authority(Authority::Cluster);
-    // The cluster CA may be a stage ahead of the others, and have dropped the old certificate.
+    // A bundle with a single certificate has no old CA to wait for. The cluster CA may be a stage
+    // ahead of the other CAs, and have dropped its old certificate already.
     let Some([_, .., newest]) = cluster.as_ref().map(|it| it.trusted.as_slice()) else { return Nodes::Moved };
 
     for status in statuses.iter().filter(|status| status.component == Component::ClusterBootstrap) {
@@ -181,14 +193,15 @@ pub(crate) fn nodes(statuses: &[InstanceStatus], keys: &AuthorityKeys) -> Nodes 
     Nodes::Moved
 }
 
-/// Compares the bundle, ignoring order, and the signers.
-fn check_in_use(name: &str, in_use: &AuthorityInUse, present: &SigningAuthority) -> Result<(), Unconfirmed> {
+/// Checks that an instance trusts exactly the published CAs, and that the current CA has signed all
+/// its certificates. An instance that reports no bundle is checked only for its certificates.
+fn check_in_use(name: &str, in_use: &AuthorityInUse, current: &SigningAuthority) -> Result<(), Unconfirmed> {
     let trusted: BTreeSet<&String> = in_use.trusted.iter().collect();
-    let published: BTreeSet<&String> = present.trusted.iter().collect();
+    let published: BTreeSet<&String> = current.trusted.iter().collect();
     if !in_use.trusted.is_empty() && trusted != published {
         return Err(Unconfirmed::OutdatedBundle { authority: name.to_owned() });
     }
-    if in_use.signed_by.iter().any(|signer| *signer != present.fingerprint) {
+    if in_use.signed_by.iter().any(|signer| *signer != current.fingerprint) {
         return Err(Unconfirmed::OtherSigner { authority: name.to_owned() });
     }
     Ok(())

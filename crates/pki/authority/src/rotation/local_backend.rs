@@ -42,10 +42,14 @@ pub struct PlannedInstance {
 
 /// Stores rotation stages in the state directory, and polls a fixed list of instances.
 pub(crate) struct LocalBackend {
+    /// The directory of the keys.
     state: PathBuf,
+    /// The directory for trust bundles and generations.
     publish: PathBuf,
+    /// The file with the requested key numbers.
     desired: Option<PathBuf>,
     instances: Vec<PlannedInstance>,
+    /// The admin kubeconfig, which must follow each stage of a CA rotation.
     kubeconfig: Option<PathBuf>,
     health: HealthClient,
 }
@@ -82,14 +86,17 @@ fn kubeconfig_in(path: &Path) -> InstanceStatus {
     InstanceStatus::new(name, component, document)
 }
 
-/// The CAs that a kubeconfig trusts, and the one that signed its certificate.
+/// The CAs that a kubeconfig trusts, and the one that signed its certificate. `None` if the file is
+/// unreadable or incomplete.
 fn authority_in_kubeconfig(path: &Path) -> Option<AuthorityInUse> {
     let content = read_limited(path, MAX_KUBECONFIG_SIZE).ok()?;
-    let inside = pki_certificates::kubeconfig::embedded_certificates(&String::from_utf8_lossy(&content));
-    let bundle = inside.authorities.first()?;
-    let certificate = inside.clients.first()?;
+    let embedded = pki_certificates::kubeconfig::embedded_certificates(&String::from_utf8_lossy(&content));
+    let bundle = embedded.authorities.first()?;
+    let certificate = embedded.clients.first()?;
 
-    let signer = CertificateInfo::parse(certificate, None, Some(bundle)).ok()?.issued_by.unwrap_or_default();
+    let info = CertificateInfo::parse(certificate, None, Some(bundle)).ok()?;
+    // If no CA of the bundle is the signer, the empty fingerprint makes the rotation wait.
+    let signer = info.issued_by.unwrap_or_default();
     Some(AuthorityInUse { trusted: fingerprints_without_parents(bundle).ok()?, signed_by: vec![signer] })
 }
 
@@ -134,15 +141,18 @@ impl RotationBackend for LocalBackend {
 
         let path = self.publish.join(files::GENERATIONS);
         let content = generations.to_json();
-        let known = read_limited(&path, MAX_FILE_SIZE).unwrap_or_default();
-        if known == content.as_bytes() {
+        // A missing or unreadable file counts as empty, and is written again.
+        let published = read_limited(&path, MAX_FILE_SIZE).unwrap_or_default();
+        if published == content.as_bytes() {
             return;
         }
 
-        // A lost or damaged file of desired keys must not undo a revocation.
-        let revoked_up_to = PublishedGenerations::parse(&known).admin_kubeconfig;
-        if revoked_up_to > generations.admin_kubeconfig {
-            keys.raise_admin_kubeconfig(revoked_up_to.unwrap_or_default());
+        // A lost or damaged file of desired keys must not undo a revocation. Adopt a higher
+        // published number, and leave the write to the next call, whose `generations` include it.
+        if let Some(published_number) = PublishedGenerations::parse(&published).admin_kubeconfig
+            && generations.admin_kubeconfig.is_none_or(|own| own < published_number)
+        {
+            keys.raise_admin_kubeconfig(published_number);
             return;
         }
 

@@ -12,8 +12,13 @@ pub(crate) enum Nodes {
     Moved,
     /// There is no report for the new CA.
     Unknown,
-    /// These nodes, listed for a status message, do not have the new CA with this fingerprint.
-    Remaining { names: String, new_authority: String },
+    /// Some nodes do not have the new CA.
+    Remaining {
+        /// The nodes, listed for a status message.
+        names: String,
+        /// The fingerprint of the new CA.
+        new_authority: String,
+    },
 }
 
 /// Amends the planner's `step` for a CA rotation in `stage`.
@@ -28,6 +33,7 @@ pub(crate) fn wait_for_nodes(step: Step, stage: Stage, nodes: &Nodes) -> Step {
     match nodes {
         Nodes::Moved => step,
         Nodes::Unknown => Step::Wait("cluster-bootstrap to check the nodes".to_owned()),
+        // Before the first wait, let the new CA sign for kubelets, so that nodes can move to it.
         Nodes::Remaining { .. } if stage == Stage::Introduced => Step::Enter(Stage::Rejoining),
         Nodes::Remaining { names, new_authority } => Step::Wait(format!(
             "nodes that still depend on the old CA: {names}; replace each node, run the script from \

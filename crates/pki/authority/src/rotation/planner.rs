@@ -25,8 +25,8 @@ pub(crate) enum Stage {
     Settled,
     /// The new key is trusted, and the old key is in use.
     Introduced,
-    /// The new CA signs for kubelets only, so that joining again once gives a node both the new
-    /// bundle and new certificates. Skipped in a cluster without nodes.
+    /// The new CA signs for kubelets only. A node thus has to join again only once to get both the
+    /// new bundle and new certificates. Skipped in a cluster without nodes.
     Rejoining,
     /// The new key is in use, and the old key is still trusted.
     Used,
@@ -179,7 +179,8 @@ impl Position {
         due.then_some(self.generation)
     }
 
-    /// The remainder of a wait in this stage, or `None` if the wait is over.
+    /// The remainder of a wait in this stage, or `None` if the wait is over. The initial keys have
+    /// no elapsed time, and never wait.
     fn remaining(&self, wait: Duration) -> Option<Duration> {
         wait.checked_sub(self.elapsed?).filter(|left| !left.is_zero())
     }
@@ -198,6 +199,7 @@ impl WaitTimes {
 
 /// Decides the next step.
 ///
+/// `desired` is the number of the key that the operator has requested.
 /// `rewritten` is the highest generation with which all stored objects have been re-encrypted.
 /// `now` appears in status messages and does not affect the decision.
 pub(crate) fn step(
@@ -216,15 +218,19 @@ pub(crate) fn step(
         return Step::Wait(format!("other replicas to read the new stage, {}", until(now + left)));
     }
 
+    // Yields `next` if all instances have confirmed, and otherwise a wait for them.
     let once_confirmed = |next| wait_for_instances(target, position, confirmations).unwrap_or(next);
     match position.stage {
         Stage::Settled => Step::Enter(Stage::Introduced),
-        // The instances take precedence over the timer, so that an operator learns of a stuck
-        // instance at once.
-        Stage::Introduced => once_confirmed(match position.remaining(wait_times.notice) {
-            Some(left) => Step::Wait(format!("{}, {}", notice_reason(target), until(now + left))),
-            None => Step::Enter(Stage::Used),
-        }),
+        Stage::Introduced => {
+            let by_timer = match position.remaining(wait_times.notice) {
+                Some(left) => Step::Wait(format!("{}, {}", notice_reason(target), until(now + left))),
+                None => Step::Enter(Stage::Used),
+            };
+            // The instances take precedence over the timer, so that an operator learns of a stuck
+            // instance at once.
+            once_confirmed(by_timer)
+        }
         Stage::Rejoining => once_confirmed(Step::Enter(Stage::Used)),
         Stage::Used => once_confirmed(Step::Enter(Stage::Retiring)),
         Stage::Retiring => retire(target, position, confirmations, rewritten, now, wait_times),
@@ -234,6 +240,8 @@ pub(crate) fn step(
 
 /// Whether external clients cannot see the new key yet. API servers serve a new service account key
 /// only after loading it, while a new CA appears in the bundles immediately.
+///
+/// The driver pauses the notice period while this holds.
 pub(crate) fn is_hidden(
     target: RotationTarget,
     position: &Position,
@@ -264,8 +272,10 @@ pub(crate) fn waits_for_timer(
     position.stage == Stage::Retiring || wait_for_instances(target, position, confirmations).is_none()
 }
 
-/// Describes the first affected instance whose status cannot be read. An instance that responds
-/// reports its own faults, and may be waiting for its kubelet or for a restart.
+/// Describes the first affected instance whose status cannot be read.
+///
+/// Other unconfirmed instances are left out. They report their own faults, and may only be waiting
+/// for their kubelet or for a restart.
 pub(crate) fn unreachable_instance(target: RotationTarget, confirmations: &[Confirmation]) -> Option<String> {
     for instance in confirmations.iter().filter(|it| affects(target, it.component)) {
         if let Err(cause) = &instance.confirmed
@@ -304,7 +314,8 @@ fn retire(
         return Step::Wait(format!("{awaited}, {}", until(now + left)));
     }
 
-    if target == RotationTarget::Encryption && rewritten.is_none_or(|written| written < position.generation) {
+    let is_reencrypted = rewritten.is_some_and(|generation| generation >= position.generation);
+    if target == RotationTarget::Encryption && !is_reencrypted {
         return Step::Wait("cluster-bootstrap to re-encrypt all Secrets".to_owned());
     }
 

@@ -14,19 +14,24 @@ const TIMER_PAUSE: Duration = Duration::from_secs(5 * 60);
 /// The wait that followed from the last poll. Times are monotonic.
 #[derive(Debug, Default)]
 pub(super) struct PollSchedule {
+    /// What the rotation waits for. `None` if it does not wait.
     awaited: Option<String>,
+    /// When `awaited` last changed.
     since: Duration,
     next_poll: Duration,
 }
 
 impl PollSchedule {
-    /// Whether to poll, if the previous results now make the rotation wait for `awaited`. A rotation
-    /// never advances on old results.
+    /// Whether to poll the instances again.
+    ///
+    /// `awaited` is what the rotation would wait for now, judged by the results of the last poll.
+    /// `None` means that it would advance, which it may do only on new results.
     pub(super) fn is_due(&self, awaited: Option<&str>, now: Duration) -> bool {
         awaited.is_none() || awaited != self.awaited.as_deref() || now >= self.next_poll
     }
 
-    /// Records what the rotation waits for after a poll.
+    /// Records what the rotation waits for after a poll, and schedules the next poll. `is_timer`
+    /// says that it waits only for time to pass.
     pub(super) fn polled(&mut self, awaited: Option<&str>, is_timer: bool, now: Duration) {
         if awaited != self.awaited.as_deref() {
             self.awaited = awaited.map(str::to_owned);

@@ -12,9 +12,11 @@ use time::OffsetDateTime;
 use super::planner::{Position, Stage};
 use crate::key_set_id::KeySetId;
 
-/// The number of checkpoints per wait. Time before this process started counts for at most one
-/// checkpoint interval. The 25 h token overlap has one interval to spare, because kubelet renews
-/// tokens after 24 h at most.
+/// How often the elapsed time is stored during a wait. Each stored value is a checkpoint.
+///
+/// Time before this process started counts for at most one checkpoint interval, so a wrong clock at
+/// startup shortens a wait by no more than that. The 25 h token overlap has one interval to spare,
+/// because kubelet renews tokens after 24 h at most.
 const CHECKPOINTS: u32 = 25;
 /// Minimum time between checkpoints, except for the last checkpoint of a wait.
 const MIN_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
@@ -47,11 +49,11 @@ struct Timer {
     key: u64,
     stage: Stage,
     /// Monotonic time when the stage was first observed, moved forward by paused time.
-    first: Duration,
-    /// While the timer is paused, the time that had passed since `first`.
-    paused: Option<Duration>,
-    /// Time in this stage before `first`.
-    before: Duration,
+    started: Duration,
+    /// While the timer is paused, the time that had passed since `started`.
+    paused_after: Option<Duration>,
+    /// Time in this stage before `started`.
+    carried_over: Duration,
 }
 
 impl StageTimers {
@@ -67,7 +69,8 @@ impl StageTimers {
         let Position { key, stage, elapsed, .. } = stored.position;
         let checkpoint = elapsed.unwrap_or_default();
 
-        let start = |before| Timer { key, stage, first: now.monotonic, paused: None, before };
+        let start =
+            |carried_over| Timer { key, stage, started: now.monotonic, paused_after: None, carried_over };
         let timer = match self.0.entry(id) {
             // This process has just started, so no process has observed the time since the
             // checkpoint.
@@ -81,20 +84,22 @@ impl StageTimers {
             }
         };
 
-        let since = now.monotonic.saturating_sub(timer.first);
+        let observed = now.monotonic.saturating_sub(timer.started);
         // Another replica may have observed more time.
-        timer.before = timer.before.max(checkpoint.saturating_sub(since));
-        if elapsed.is_some() { Some(timer.before + since) } else { None }
+        timer.carried_over = timer.carried_over.max(checkpoint.saturating_sub(observed));
+        if elapsed.is_some() { Some(timer.carried_over + observed) } else { None }
     }
 
-    /// Pauses or resumes a key set's timer.
+    /// Pauses or resumes a key set's timer. Call it repeatedly during a pause: each call takes the
+    /// time since the previous call out of the count.
     pub(crate) fn set_paused(&mut self, id: KeySetId, paused: bool, now: Moment) {
         let Some(timer) = self.0.get_mut(&id) else { return };
-        let running = now.monotonic.saturating_sub(timer.first);
-        timer.paused = if paused { Some(timer.paused.unwrap_or(running)) } else { None };
+        let running = now.monotonic.saturating_sub(timer.started);
+        timer.paused_after = if paused { Some(timer.paused_after.unwrap_or(running)) } else { None };
 
         // Moving the start forward takes the paused time out of the count.
-        timer.first = now.monotonic.saturating_sub(timer.paused.unwrap_or(running));
+        let counted = timer.paused_after.unwrap_or(running);
+        timer.started = now.monotonic.saturating_sub(counted);
     }
 }
 
@@ -108,7 +113,8 @@ pub(crate) fn is_checkpoint_due(elapsed: Duration, stored: Duration, wait: Durat
     elapsed >= wait || elapsed.saturating_sub(stored) >= interval
 }
 
-/// The wall-clock time since the last checkpoint, capped at one checkpoint interval.
+/// The wall-clock time since the last checkpoint, capped at one checkpoint interval. Zero if
+/// nothing was stored, or if the checkpoint lies in the future.
 fn unobserved(stored_at: Option<OffsetDateTime>, wait: Duration, wall: OffsetDateTime) -> Duration {
     let passed = stored_at.and_then(|at| Duration::try_from(wall - at).ok());
     passed.unwrap_or_default().min(wait / CHECKPOINTS)
@@ -127,10 +133,13 @@ impl DisplayClock {
     pub(crate) fn now(&mut self, now: Moment) -> (OffsetDateTime, Option<time::Duration>) {
         let started = now.wall - now.monotonic;
         let jump = self.started.map(|known| started - known).filter(|jump| jump.abs() > JUMP);
-        if jump.is_some() {
-            self.started = None;
-        }
-        (*self.started.get_or_insert(started) + now.monotonic, jump)
+        let anchor = match self.started {
+            Some(known) if jump.is_none() => known,
+            _ => started,
+        };
+
+        self.started = Some(anchor);
+        (anchor + now.monotonic, jump)
     }
 }
 

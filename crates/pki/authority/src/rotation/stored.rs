@@ -13,7 +13,7 @@ use crate::generate::json;
 use crate::key_set_id::KeySetId;
 
 /// A stored CA or shared key set. The initial keys have neither rotation state nor a checksum,
-/// because the manifest covers them.
+/// because the manifest, which is written with them, lists their hashes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredKeys {
     /// The keys that are served.
@@ -21,7 +21,8 @@ pub(crate) struct StoredKeys {
     pub(crate) keys: SharedKeys,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rotation: Option<Rotation>,
-    /// Covers the other fields once the manifest no longer applies.
+    /// A hash of the other fields. A rotation cannot update the manifest in the same write, so a
+    /// rotated key set carries its own hash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) checksum: Option<String>,
 }
@@ -30,6 +31,7 @@ pub(crate) struct StoredKeys {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Rotation {
+    /// The number of the key that was in use when the rotation began. See [`Position::key`].
     pub(crate) key: u64,
     pub(crate) stage: Stage,
     /// When the stage was entered, by the writer's clock.
@@ -54,7 +56,7 @@ pub(crate) struct Checkpoint {
 }
 
 impl Rotation {
-    /// A stage that holds no key back.
+    /// A newly entered stage without a next signing key.
     pub(crate) fn new(key: u64, stage: Stage, since: OffsetDateTime) -> Self {
         Self { key, stage, since, checkpoint: None, next_signing_key: None }
     }
@@ -88,11 +90,13 @@ impl StoredKeys {
         keys.files.retain(|name, _| SharedKeySet::ClusterSigning.files().contains(&name.as_str()));
 
         // While the nodes rejoin, their certificates already come from the new CA.
-        let rejoining = self.rotation.as_ref().filter(|rotation| rotation.stage == Stage::Rejoining);
-        let next_key = rejoining.and_then(|rotation| rotation.next_signing_key.clone());
-        if let (Some(key), Some(certificate)) = (next_key, pem_blocks(&self.bundle(), "CERTIFICATE").pop()) {
+        if let Some(rotation) = &self.rotation
+            && rotation.stage == Stage::Rejoining
+            && let Some(key) = &rotation.next_signing_key
+            && let Some(certificate) = pem_blocks(&self.bundle(), "CERTIFICATE").pop()
+        {
             keys.files.insert(SharedKeySet::CERTIFICATE.to_owned(), certificate);
-            keys.files.insert(SharedKeySet::CERTIFICATE_KEY.to_owned(), key);
+            keys.files.insert(SharedKeySet::CERTIFICATE_KEY.to_owned(), key.clone());
         }
         keys
     }
@@ -147,8 +151,9 @@ impl StoredKeys {
         Some(Self::with_checksum(id, self.keys.clone(), rotation, manifest_hash))
     }
 
-    /// Binds the content to its key set and control plane. This detects mistakes. It does not stop
-    /// an attacker with write access, who could also replace the manifest.
+    /// Hashes the content together with its name and the manifest of its control plane.
+    /// This detects mistakes. It does not stop an attacker with write access, who could also replace
+    /// the manifest.
     fn compute_checksum(&self, id: KeySetId, manifest_hash: &str) -> String {
         let content = json(&Self { checksum: None, ..self.clone() });
         sha256_hex(format!("{manifest_hash}\n{}\n{}", id.name(), sha256_hex(&content)).as_bytes())

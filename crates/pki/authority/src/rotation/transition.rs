@@ -56,6 +56,7 @@ pub(crate) fn next_stage_with(
     policy: KeyPolicy,
 ) -> Result<StoredKeys, TransitionError> {
     let position = before.position();
+    // Both numbers may be incremented below.
     if position.key.max(position.generation) == u64::MAX {
         return Err(TransitionError::Exhausted(id));
     }
@@ -98,8 +99,9 @@ fn service_account(
 
     match to {
         Stage::Introduced => {
-            let next =
-                token_key::generate(tokens.or_else(|| token_key::algorithm(keys)).unwrap_or_default())?;
+            // Prefer the requested algorithm, then that of the current key if it is supported.
+            let algorithm = tokens.or_else(|| token_key::algorithm(keys)).unwrap_or_default();
+            let next = token_key::generate(algorithm)?;
             let verify = format!("{}{}", public_keys.concat(), next.public_key_pem());
             keys.files.insert(SharedKeySet::VERIFY.to_owned(), verify);
             rotation.next_signing_key = Some(next.serialize_pem());
@@ -180,7 +182,7 @@ fn encryption(
                 retired_at: None,
             });
         }
-        // The first key in the list encrypts.
+        // The first key in the list encrypts, so move the new key from the end to the front.
         Stage::Used if list.len() >= 2 => list.rotate_right(1),
         Stage::Used => return Err(missing("the next key")),
         Stage::Rejoining | Stage::Retiring | Stage::Dropped => {}
@@ -192,8 +194,10 @@ fn encryption(
     Ok(())
 }
 
-/// Retires all keys but the first, and removes those whose retention is over. No timer does this,
-/// because only the scan of a rotation shows that a restore of etcd has not put a key back into use.
+/// Retires all keys but the first, and removes those whose retention is over.
+///
+/// This happens only at the end of a rotation, and not on a timer. A restore of etcd can bring back
+/// data that needs a retired key, and only a rotation scans etcd for such data.
 fn remove_expired(list: &mut Vec<EncryptionKey>, now: OffsetDateTime, retention: Duration) {
     let now = now.unix_timestamp();
     let retired = list.split_off(list.len().min(1));

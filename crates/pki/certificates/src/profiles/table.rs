@@ -35,6 +35,7 @@ const SERVER: &[Usage] = &[Usage::Server];
 const CLIENT: &[Usage] = &[Usage::Client];
 const BOTH: &[Usage] = &[Usage::Server, Usage::Client];
 
+/// A row for a serving certificate with the instance's names, which its consumer reloads.
 const fn serving(
     profile: Profile,
     name: &'static str,
@@ -56,6 +57,7 @@ const fn serving(
     }
 }
 
+/// A row for a client certificate of `user`, which its consumer reloads.
 const fn client(
     profile: Profile,
     name: &'static str,
@@ -71,6 +73,7 @@ const fn client(
     }
 }
 
+/// A row for a client certificate from the cluster CA that client-go loads, and so reloads late.
 const fn client_go(
     profile: Profile,
     name: &'static str,
@@ -192,7 +195,8 @@ pub(super) const TABLE: [ProfileRow; 25] = [
             "proxy-server --cluster-cert, at startup",
         )
     },
-    // Tenants can obtain certificates from the cluster CA, but none from the front-proxy CA.
+    // The front-proxy CA signs this certificate, because tenants could impersonate the server with a
+    // certificate from the cluster CA.
     ProfileRow {
         default_lifetime: STREAM_LIFETIME,
         reload: NeedsRestart,

@@ -39,7 +39,7 @@ impl Outbox {
         Self { changes, waiting: Vec::new() }
     }
 
-    /// Sends or queues a change.
+    /// Sends or queues a change. It replaces a queued change of the same item.
     pub fn put(&mut self, what: Changed, reload: ReloadBehavior) {
         let mut change = Change { what, reload };
         if let Some(position) = self.waiting.iter().position(|waiting| waiting.what == what) {
@@ -54,7 +54,8 @@ impl Outbox {
         self.deliver();
     }
 
-    /// Sends the queued changes that fit into the channel.
+    /// Sends the queued changes that fit into the channel. Of the others, keeps those that need a
+    /// restart, and drops the rest.
     pub fn deliver(&mut self) {
         for change in std::mem::take(&mut self.waiting) {
             match self.changes.try_send(change) {

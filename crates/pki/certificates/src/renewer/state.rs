@@ -21,8 +21,9 @@ pub(super) struct CertificateState {
     pub(super) profile: Profile,
     pub(super) reload: ReloadBehavior,
     pub(super) observed: Observed,
+    /// The required names. `None` until the certificate-authority has reported them.
     pub(super) names: Option<Vec<SubjectAltName>>,
-    /// Fingerprint of the current signing CA.
+    /// Fingerprint of the current signing CA, if it is published.
     pub(super) signer: Option<String>,
     /// The required O, which changes when admin kubeconfigs are revoked.
     pub(super) organization: Option<String>,
@@ -32,7 +33,8 @@ pub(super) struct CertificateState {
     /// What has caused `last_failure`. Cleared with it.
     failed_dependency: Option<RenewalDependency>,
     backoff: Backoff,
-    not_before: Instant,
+    /// The earliest time for the next attempt, which a failure postpones.
+    next_attempt: Instant,
 }
 
 impl CertificateState {
@@ -44,21 +46,23 @@ impl CertificateState {
             observed,
             names: None,
             signer: None,
+            // The first admin group, until the renewer has read the published number.
             organization: profile.organization(1),
             early: None,
             last_failure: None,
             failed_dependency: None,
             backoff,
-            not_before: Instant::now(),
+            next_attempt: Instant::now(),
         }
     }
 
     /// Returns why the certificate should be renewed now. `None` if it is valid or during backoff.
     pub(super) fn due(&self, instance: &str, now: OffsetDateTime) -> Option<RenewalReason> {
-        if Instant::now() < self.not_before { None } else { self.fault(instance, now) }
+        if Instant::now() < self.next_attempt { None } else { self.renewal_reason(instance, now) }
     }
 
-    fn fault(&self, instance: &str, now: OffsetDateTime) -> Option<RenewalReason> {
+    /// Returns why the certificate needs renewal, regardless of the backoff.
+    fn renewal_reason(&self, instance: &str, now: OffsetDateTime) -> Option<RenewalReason> {
         let expected = Expected {
             organization: self.organization.clone(),
             signer: self.signer.clone(),
@@ -72,17 +76,17 @@ impl CertificateState {
 
     /// Records a failure. Returns whether it differs from the previous failure.
     pub(super) fn failed(&mut self, message: String, dependency: Option<RenewalDependency>) -> bool {
-        self.not_before = Instant::now() + self.backoff.next_delay();
-        let new = self.last_failure.as_ref() != Some(&message);
+        self.next_attempt = Instant::now() + self.backoff.next_delay();
+        let is_new = self.last_failure.as_ref() != Some(&message);
         self.last_failure = Some(message);
         self.failed_dependency = dependency;
-        new
+        is_new
     }
 
     /// Clears the failure if renewal is no longer due, for example after the clock was corrected.
     /// Returns whether a failure was cleared.
     pub(super) fn recovered(&mut self, instance: &str, now: OffsetDateTime) -> bool {
-        if self.last_failure.is_none() || self.fault(instance, now).is_some() {
+        if self.last_failure.is_none() || self.renewal_reason(instance, now).is_some() {
             return false;
         }
 
@@ -96,7 +100,7 @@ impl CertificateState {
     /// Records a newly stored certificate.
     pub(super) fn replaced(&mut self, info: CertificateInfo, instance: &str, now: OffsetDateTime) {
         self.observed = Observed::Certificate(info);
-        if let Some(reason) = self.fault(instance, now) {
+        if let Some(reason) = self.renewal_reason(instance, now) {
             // Back off, because the next certificate would be no better. Either the CA's clock is
             // far behind the local clock, or its replicas do not agree yet.
             let clock =

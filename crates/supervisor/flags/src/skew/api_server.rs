@@ -18,21 +18,23 @@ pub fn declared_version(binary: KubernetesVersion, declared: Option<Release>) ->
     }
 }
 
-/// Checks whether a kube-apiserver binary may start. The other versions are effective ones.
+/// Checks whether a kube-apiserver binary may start. `record` and `serving` hold effective versions
+/// (see [`KubernetesVersion::effective`]).
 ///
 /// `record` is the last version that all API servers have run together. Without a record, the
 /// version of the `serving` API servers takes its place if they agree.
 pub fn api_server(binary: KubernetesVersion, record: Option<Release>, serving: &[Serving]) -> SkewCheck {
-    if let Some(ran) = record.or_else(|| common(serving))
+    if let Some(ran) = record.or_else(|| agreed_version(serving))
         && let Some(why) = rejected_step(binary, ran)
     {
         return SkewCheck::Rejected(why);
     }
 
     let own = binary.effective();
-    let apart = serving.iter().filter(|(_, peer)| peer.minor().abs_diff(own.minor()) > MAX_MINOR_SKEW);
+    let too_far_apart =
+        serving.iter().filter(|(_, peer)| peer.minor().abs_diff(own.minor()) > MAX_MINOR_SKEW);
     // Pick the same server regardless of order, so that the message is stable and is reported once.
-    match apart.min() {
+    match too_far_apart.min() {
         Some((server, peer)) => SkewCheck::Rejected(format!(
             "cannot start Kubernetes {own} while the API server at {server} runs {peer}: API servers may \
              differ by at most one minor version"
@@ -77,9 +79,10 @@ pub fn version_to_record(
     own: KubernetesVersion,
     serving: &[Serving],
 ) -> Option<Release> {
-    let lowest = common(serving).filter(|common| common.minor() == own.effective().minor())?;
+    let lowest = agreed_version(serving).filter(|agreed| agreed.minor() == own.effective().minor())?;
 
-    // No binary proves that this patch version exists, and kube-proxy's image follows the record.
+    // An emulated version is recorded only to raise the minor version. Its patch version comes from the
+    // values and may not exist, but kube-proxy's image follows the record.
     if let Some(emulated) = own.emulated() {
         let raises_minor = record.is_none_or(|it| it.minor() < emulated.minor());
         return raises_minor.then_some(emulated);
@@ -90,15 +93,15 @@ pub fn version_to_record(
         return Some(lowest);
     }
 
-    // The patch version falls only after a complete rollout. If a partial one is undone, no API
-    // server starts that would raise the record again.
+    // A downgrade to an earlier patch version is recorded only once all API servers run it. If a partial
+    // downgrade were recorded and then undone, no API server would start and raise the record again.
     let is_complete = serving.iter().all(|(_, version)| *version == own.effective());
     let has_later_patch = recorded > lowest && recorded.minor() == lowest.minor();
     (is_complete && has_later_patch).then_some(lowest)
 }
 
 /// Returns the lowest serving version if all have the same minor version.
-fn common(serving: &[Serving]) -> Option<Release> {
+fn agreed_version(serving: &[Serving]) -> Option<Release> {
     let lowest = serving.iter().map(|(_, version)| *version).min()?;
     serving.iter().all(|(_, version)| version.minor() == lowest.minor()).then_some(lowest)
 }

@@ -53,13 +53,16 @@ pub struct ContainerArguments {
 }
 
 impl ContainerArguments {
-    /// Returns `None` for any other container, including one that gets its values in another way.
+    /// Parses `run --set-json=... -- BINARY FLAGS...`. Returns `None` for a container that the chart has
+    /// not rendered, including one that gets its values in another way.
     pub fn parse(arguments: &[String]) -> Option<Self> {
         let mut words = arguments.iter();
         let mut values = Document::default();
         for word in words.by_ref().take_while(|word| *word != "--") {
             match word.strip_prefix("--set-json=") {
                 Some(assignment) => values.merge(parse_set_json(assignment).ok()?),
+                // The `instance` keys refer to variables of the Pod, such as `$(POD_UID)`, and are
+                // skipped.
                 None if word == "run" || word.starts_with("--set=instance.") => {}
                 None => return None,
             }
@@ -73,7 +76,7 @@ impl ContainerArguments {
     }
 }
 
-/// Also reads pipes, such as `/dev/stdin`.
+/// Reads and parses a values file, which can also be a pipe such as `/dev/stdin`.
 fn read(path: &Path, defaults: &Document) -> Result<Document, ConfigError> {
     let name = path.display().to_string();
     let mut text = String::new();

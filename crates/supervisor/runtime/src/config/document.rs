@@ -93,7 +93,7 @@ impl Document {
         Ok(found)
     }
 
-    /// Returns a key that does not have `scope`.
+    /// Returns the first key of this document that does not have `scope`, if any.
     pub(crate) fn key_outside(&self, scope: Scope) -> Option<String> {
         key_outside(&self.0, "", scope)
     }
@@ -132,8 +132,8 @@ fn resolve(
     parent: &str,
     pod_only: &mut Vec<String>,
 ) {
-    // In the configuration of an upstream component, `null` removes one of Pilothouse's own fields.
-    if defaults.is_empty() && !parent.to_lowercase().ends_with("configuration") {
+    // A map without defaults takes any key, and `null` removes an entry.
+    if defaults.is_empty() && !is_upstream_configuration(parent) {
         given.retain(|_, value| !value.is_null());
     }
 
@@ -149,21 +149,34 @@ fn resolve(
 
         let mut value = match value {
             Some(Value::Null) if default.is_array() => Value::Array(Vec::new()),
-            Some(Value::Null) if key.contains(".resources") => continue,
+            Some(Value::Null) if is_in_resources(&key) => continue,
             Some(Value::Null) | None => default.clone(),
             Some(value) => value,
         };
         match (&mut value, default) {
             (Value::Object(given), Value::Object(defaults)) => resolve(given, defaults, &key, pod_only),
+            // An empty default marks an optional key, which `Config` reads as `None`.
             (value, _) if *value == "" && *default == "" => *value = Value::Null,
             _ => {}
         }
         given.insert(name.clone(), value);
     }
 
-    if parent.contains(".resources") {
+    if is_in_resources(parent) {
         remove_unset_resources(given);
     }
+}
+
+/// Returns whether `key` holds the configuration of an upstream component, such as
+/// `nodes.kubeletConfiguration`. A `null` must stay there, because it later removes one of the fields
+/// that Pilothouse sets.
+fn is_upstream_configuration(key: &str) -> bool {
+    key.to_lowercase().ends_with("configuration")
+}
+
+/// Returns whether `key` is a `resources` section, or lies below one.
+fn is_in_resources(key: &str) -> bool {
+    key.contains(".resources")
 }
 
 /// Removes the entries that are `null` or an empty string, here and one level below.
@@ -175,6 +188,8 @@ fn remove_unset_resources(resources: &mut Map<String, Value>) {
     resources.retain(is_set);
 }
 
+/// Returns the keys below `parent` that are `null` although their default is a map with entries.
+/// `resources` is exempt, because `null` is the regular way to remove them.
 fn reset_sections(given: &Map<String, Value>, defaults: &Map<String, Value>, parent: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (name, value) in given {

@@ -10,7 +10,8 @@ use crate::config::typed::Config;
 const MAX_ENDPOINTS: usize = 9;
 const MAX_PREFIX_LENGTH: usize = 128;
 
-/// Checks any subset of the keys.
+/// Checks `etcd.external` and the keys that conflict with it. These rules also hold in a process that
+/// receives only some of the keys.
 pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
     let external = &config.etcd.external;
     let key = "etcd.external.endpoints";
@@ -33,7 +34,8 @@ pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
     ensure(config.keep_state_on_uninstall, "keepStateOnUninstall", problem)
 }
 
-/// With one segment each, the keys of one control plane never lie within the prefix of another.
+/// Returns whether `prefix` is a slash and one path segment. With one segment each, the keys of one
+/// control plane never lie within the prefix of another.
 fn is_valid_prefix(prefix: &str) -> bool {
     let Some(segment) = prefix.strip_prefix('/') else { return false };
     (1..MAX_PREFIX_LENGTH).contains(&segment.len())

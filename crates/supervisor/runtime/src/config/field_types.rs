@@ -38,10 +38,13 @@ impl Document {
     }
 }
 
+/// The content of [`TYPES`]. Types have Go's notation, such as `[]string` or `map[string]string`.
 #[derive(Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
 struct Types {
+    /// The type of each value that has an upstream format.
     values: TypeNames,
+    /// The fields of each struct, by the name of the struct.
     structs: BTreeMap<&'static str, TypeNames>,
 }
 
@@ -50,6 +53,7 @@ impl Types {
         serde_json::from_str(TYPES).map_err(|it| ConfigError::new("upstream-types.json", it))
     }
 
+    /// Checks that `value` has the type `expected`. `null` fits every type, because it means unset.
     fn check(&self, value: &Value, expected: &str, key: &str) -> Checked {
         if value.is_null() {
             return Ok(());
@@ -100,6 +104,7 @@ impl Types {
     }
 }
 
+/// Returns whether `text` is `0`, or a series of numbers that each have a unit, such as `1h0.5s`.
 fn is_go_duration(text: &str) -> bool {
     if text == "0" {
         return true;

@@ -38,11 +38,12 @@ impl Config {
             Component::CloudControllerManager => "webhook-secure-port",
             _ => return Ok(()),
         };
-        let listeners = flag_value(arguments, flag).unwrap_or_default();
+        let Some(listeners) = flag_value(arguments, flag) else { return Ok(()) };
         self.check_ports(component, "extraArgs", &format!("--{flag}"), &listeners)
     }
 
-    /// `listeners` is a port, or a comma-separated list of URLs.
+    /// Rejects `listeners` if they take a port that Pilothouse uses. They are a port, or a comma-separated
+    /// list of URLs. The error names `key` in the component's section, and the flag or variable `name`.
     fn check_ports(
         &self,
         component: Component,

@@ -27,6 +27,8 @@ impl Config {
         }];
 
         let proxy = &self.addons.kube_proxy;
+        // Without a tag or digest of its own, kube-proxy's image has the recorded version of the
+        // API servers.
         let follows_api_servers = proxy.image.tag.is_none() && proxy.image.digest.is_none();
         if proxy.enabled && follows_api_servers {
             all.push(NodeGates {

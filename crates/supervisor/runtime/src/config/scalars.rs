@@ -13,22 +13,35 @@ use pki_certificates::{InvalidName, SubjectAltName};
 use serde::de::{Error as _, IntoDeserializer as _};
 use serde::{Deserialize, Deserializer};
 
-/// The units of a duration, with their seconds and the most digits of their number. The longest duration
-/// is under 3,000 years, because X.509 dates end with the year 9999.
-const DURATION_UNITS: [(char, u64, usize); 4] = [('d', 86_400, 6), ('h', 3600, 6), ('m', 60, 6), ('s', 1, 9)];
+/// A unit of a duration or a size.
+struct Unit {
+    suffix: &'static str,
+    /// The seconds or bytes in one unit.
+    factor: u64,
+    /// The most digits that the number in front of the suffix may have.
+    max_digits: usize,
+}
 
-/// The units of a size, with their bytes and the most digits of their number. With these lengths,
-/// every size fits the 63 bits of the chart's numbers.
-const SIZE_UNITS: [(&str, u64, usize); 9] = [
-    ("", 1, 18),
-    ("k", 1_000, 9),
-    ("M", 1_000_000, 9),
-    ("G", 1_000_000_000, 9),
-    ("T", 1_000_000_000_000, 6),
-    ("Ki", 1 << 10, 9),
-    ("Mi", 1 << 20, 9),
-    ("Gi", 1 << 30, 9),
-    ("Ti", 1 << 40, 6),
+/// The units of a duration, in the order in which they are written. The limits on digits keep every
+/// duration under 3,000 years, because X.509 dates end with the year 9999.
+const DURATION_UNITS: [Unit; 4] = [
+    Unit { suffix: "d", factor: 86_400, max_digits: 6 },
+    Unit { suffix: "h", factor: 3600, max_digits: 6 },
+    Unit { suffix: "m", factor: 60, max_digits: 6 },
+    Unit { suffix: "s", factor: 1, max_digits: 9 },
+];
+
+/// The units of a size. With these limits on digits, every size fits the 63 bits of the chart's numbers.
+const SIZE_UNITS: [Unit; 9] = [
+    Unit { suffix: "", factor: 1, max_digits: 18 },
+    Unit { suffix: "k", factor: 1_000, max_digits: 9 },
+    Unit { suffix: "M", factor: 1_000_000, max_digits: 9 },
+    Unit { suffix: "G", factor: 1_000_000_000, max_digits: 9 },
+    Unit { suffix: "T", factor: 1_000_000_000_000, max_digits: 6 },
+    Unit { suffix: "Ki", factor: 1 << 10, max_digits: 9 },
+    Unit { suffix: "Mi", factor: 1 << 20, max_digits: 9 },
+    Unit { suffix: "Gi", factor: 1 << 30, max_digits: 9 },
+    Unit { suffix: "Ti", factor: 1 << 40, max_digits: 6 },
 ];
 
 /// A string does not have the expected form.
@@ -70,7 +83,8 @@ where
 pub struct Period(pub Duration);
 
 impl Period {
-    /// Parses the value of an upstream flag, which may have fractions of a second.
+    /// Parses the value of an upstream flag, which may have fractions of a second. Returns `None` if it
+    /// is malformed, or if its seconds exceed 32 bits.
     pub fn of_flag(text: &str) -> Option<Self> {
         humantime::parse_duration(text).ok().filter(|it| u32::try_from(it.as_secs()).is_ok()).map(Self)
     }
@@ -82,9 +96,9 @@ impl Period {
 
         let mut rest = text;
         let mut seconds = 0;
-        for (unit, factor, digits) in DURATION_UNITS {
-            if let Some((number, after)) = rest.split_once(unit) {
-                seconds += factor * whole_number(number, digits)?;
+        for unit in DURATION_UNITS {
+            if let Some((number, after)) = rest.split_once(unit.suffix) {
+                seconds += unit.factor * whole_number(number, unit.max_digits)?;
                 rest = after;
             }
         }
@@ -110,6 +124,7 @@ pub(crate) fn short_period<'de, D: Deserializer<'de>>(deserializer: D) -> Result
     }
 }
 
+/// Parses plain digits. `u64::from_str` alone would also accept a plus sign.
 fn whole_number(text: &str, max_digits: usize) -> Option<u64> {
     if text.len() > max_digits || text.starts_with('+') {
         return None;
@@ -145,9 +160,9 @@ pub struct Bytes(pub u64);
 impl Bytes {
     fn parse(text: &str) -> Option<Self> {
         let unit_start = text.find(|it: char| !it.is_ascii_digit()).unwrap_or(text.len());
-        let (number, unit) = text.split_at(unit_start);
-        let (_, factor, digits) = SIZE_UNITS.into_iter().find(|(name, ..)| *name == unit)?;
-        factor.checked_mul(whole_number(number, digits)?).map(Self)
+        let (number, suffix) = text.split_at(unit_start);
+        let unit = SIZE_UNITS.into_iter().find(|unit| unit.suffix == suffix)?;
+        unit.factor.checked_mul(whole_number(number, unit.max_digits)?).map(Self)
     }
 }
 
@@ -188,7 +203,7 @@ impl HostPort {
         url.strip_prefix("https://")?.parse().ok()
     }
 
-    /// Also accepts the port 0.
+    /// Parses either form. Unlike `from_str`, this accepts the port 0.
     fn parse(text: &str) -> Option<Self> {
         if let Ok(address) = text.parse::<SocketAddr>() {
             return Some(Self { host: SubjectAltName::Ip(address.ip()), port: address.port() });

@@ -27,7 +27,7 @@ pub enum Scope {
 /// The directory with the client certificate for an external etcd.
 pub const ETCD_CLIENT: &str = "credentials.files.apiserver-etcd-client";
 
-/// A key can have several scopes. In [`Scope::Chart`], `*` stands for any section or for none.
+/// A key can have several scopes. In [`Scope::Chart`], `*` stands for any top-level section or for none.
 #[rustfmt::skip]
 const KEY_SCOPES: &[(Scope, &[&str])] = &[
     (Scope::Chart, &[
@@ -102,6 +102,7 @@ impl Scope {
 pub(super) fn is_pod_only(parent: &str, name: &str) -> bool {
     Scope::Chart.keys().any(|key| {
         let (key_parent, key_name) = key.rsplit_once('.').unwrap_or(("", key));
-        key_name == name && (key_parent == parent || (key_parent == "*" && !parent.contains('.')))
+        let matches_wildcard = key_parent == "*" && !parent.contains('.');
+        key_name == name && (key_parent == parent || matches_wildcard)
     })
 }

@@ -105,6 +105,7 @@ fn take_until(rest: &mut &str, ends: &[char]) -> (String, Option<char>) {
     (text, end)
 }
 
+/// Reads `null`, a boolean or a number as such, and any other text as a string.
 fn scalar(text: String) -> Value {
     match serde_json::from_str(&text) {
         Ok(value @ (Value::Null | Value::Bool(_) | Value::Number(_))) => value,
@@ -112,7 +113,8 @@ fn scalar(text: String) -> Value {
     }
 }
 
-/// Returns the document that has only `value`, at `path`.
+/// Returns the document that has only `value`, at `path`. With an empty path, `value` is the whole
+/// document, and must be an object.
 fn nested(path: Vec<String>, value: Value) -> Document {
     match path.into_iter().rfold(value, |inner, name| Map::from_iter([(name, inner)]).into()) {
         Value::Object(keys) => Document(keys),

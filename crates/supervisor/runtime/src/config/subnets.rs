@@ -24,13 +24,14 @@ pub(crate) fn service_subnets(network: &Network) -> Result<(), ConfigError> {
     ensure(has_room, SERVICES, "the first range needs at least 8 addresses; use a range such as 10.96.0.0/16")
 }
 
-/// `arguments` are those of kube-controller-manager, which can change the size of a node's CIDR.
+/// Checks that nodes can get Pod CIDRs, and that Pods can reach Services. `arguments` are those of
+/// kube-controller-manager, which can change the size of a node's CIDR.
 pub(crate) fn pod_subnets(network: &Network, arguments: &[String]) -> Result<(), ConfigError> {
     let Network { service_subnets: services, pod_subnets: pods, .. } = network;
     ranges(PODS, pods)?;
 
     for pod in pods {
-        // The reverse works: no node gets a Pod CIDR from a Service range inside the Pod range.
+        // A Service range inside the Pod range is allowed. kube-controller-manager skips that part.
         let problem =
             format!("{SERVICES} contains {pod}, so no node would get a Pod CIDR; use separate ranges");
         ensure(!services.iter().any(|service| service.contains(pod)), PODS, problem)?;
@@ -48,8 +49,8 @@ pub(crate) fn pod_subnets(network: &Network, arguments: &[String]) -> Result<(),
 fn check_node_cidrs(pod: &IpNet, arguments: &[String]) -> Result<(), ConfigError> {
     let (flag, default) =
         if is_v4(pod) { ("node-cidr-mask-size-ipv4", 24) } else { ("node-cidr-mask-size-ipv6", 64) };
-    let size = |flag| flag_value(arguments, flag)?.parse::<u8>().ok().filter(|size| *size != 0);
-    let node = size(flag).or(size("node-cidr-mask-size")).unwrap_or(default);
+    let general_size = mask_size(arguments, "node-cidr-mask-size");
+    let node = mask_size(arguments, flag).or(general_size).unwrap_or(default);
 
     // kube-controller-manager allows at most 2^16 IPv6 node CIDRs.
     let shortest = if is_v4(pod) { 0 } else { node.saturating_sub(16) };
@@ -58,6 +59,12 @@ fn check_node_cidrs(pod: &IpNet, arguments: &[String]) -> Result<(), ConfigError
          --{flag} to controllerManager.extraArgs"
     );
     ensure((shortest..=node).contains(&pod.prefix_len()), PODS, problem)
+}
+
+/// Returns the prefix length that `flag` sets for the nodes' CIDRs. The value 0 counts as unset, and so
+/// does one that is not a number.
+fn mask_size(arguments: &[String], flag: &str) -> Option<u8> {
+    flag_value(arguments, flag)?.parse::<u8>().ok().filter(|size| *size != 0)
 }
 
 /// Applies the rules that Service and Pod subnets share.

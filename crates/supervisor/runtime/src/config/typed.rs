@@ -122,10 +122,7 @@ impl Config {
     /// Returns each `HOST:PORT` that the values offer to nodes for reaching the API servers.
     pub fn api_addresses(&self) -> BTreeSet<String> {
         let port = self.api_server.service.port;
-        let with_port = |address: &String| {
-            format!("{address}:{port}").parse::<HostPort>().or_else(|_| address.parse()).ok()
-        };
-        let external = self.api_server.external_addresses.iter().filter_map(with_port);
+        let external = self.api_server.external_addresses.iter().filter_map(|it| with_default_port(it, port));
         let for_joins = self.nodes.join_address.iter().chain(&self.advertise.join.address).cloned();
         external.chain(for_joins).map(|address| address.to_string()).collect()
     }
@@ -141,6 +138,7 @@ impl Config {
     }
 
     /// Returns the key of a supervised component's section, its `extraArgs` and its `supervision`.
+    /// Returns `None` for a component without an upstream binary.
     pub fn section(&self, component: Component) -> Option<(&'static str, &[String], &Supervision)> {
         let Self { etcd, api_server, controller_manager: manager, scheduler, konnectivity, .. } = self;
         let cloud = &self.cloud_controller_manager;
@@ -159,7 +157,7 @@ impl Config {
         })
     }
 
-    /// Returns a component's `supervision`.
+    /// Returns a component's `supervision`. A component without that key has no overrides.
     pub fn supervision(&self, component: Component) -> Supervision {
         self.section(component).map(|(_, _, supervision)| supervision.clone()).unwrap_or_default()
     }
@@ -195,6 +193,11 @@ impl Config {
         let default = if is_internal { Duration::ZERO } else { EXTERNAL_KEY_NOTICE };
         self.certificate_authority.rotation.service_account_key_notice.map_or(default, |it| it.0)
     }
+}
+
+/// Parses `HOST`, which gets `port`, or `HOST:PORT`. Returns `None` for any other form.
+fn with_default_port(address: &str, port: u16) -> Option<HostPort> {
+    format!("{address}:{port}").parse::<HostPort>().or_else(|_| address.parse()).ok()
 }
 
 /// Rewords one of serde's messages for the operator.

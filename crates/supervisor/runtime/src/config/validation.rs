@@ -27,7 +27,7 @@ type Checked = Result<(), ConfigError>;
 impl Config {
     /// Checks the description of a whole control plane, with the remedies for `pilothouse up`.
     pub fn validate(&self) -> Checked {
-        sections(self)?;
+        check_sections(self)?;
         subnets::pod_subnets(&self.network, &self.controller_manager.extra_args)?;
         for component in Component::ALL {
             let arguments = self.child_arguments(component);
@@ -50,7 +50,7 @@ impl Config {
         ensure(!cloud.enabled || cloud.command.is_some(), "cloudControllerManager.command", problem)?;
 
         external_etcd::check_client(self, &self.api_server.extra_args)?;
-        data_sources(self)
+        check_data_sources(self)
     }
 
     /// Rejects extra arguments that the component's supervisor must set itself.
@@ -72,7 +72,7 @@ impl Config {
     /// Checks the configuration of one process, which holds only the keys that the process reads.
     /// `arguments` are all extra arguments of its child.
     pub fn validate_for(&self, component: Component, arguments: &[String]) -> Checked {
-        sections(self)?;
+        check_sections(self)?;
         self.validate_listeners(component, arguments)?;
         self.validate_component(component, arguments)?;
         reject_file_contents(self)?;
@@ -89,7 +89,7 @@ impl Config {
             ensure(knows_supervisors, "peers.kube-apiserver", problem)?;
         }
 
-        self.peers.iter().try_for_each(|(component, addresses)| peer(*component, addresses))
+        self.peers.iter().try_for_each(|(component, addresses)| check_peer(*component, addresses))
     }
 
     /// Applies the rules that hold only for the process of `component`.
@@ -99,7 +99,9 @@ impl Config {
             Component::KubeApiserver => {
                 external_etcd::check_client(self, arguments)?;
                 let problem = "missing; set it, or remove peers.kube-apiserver.hibernates";
-                ensure(self.hibernates() == self.hibernation.after.is_some(), "hibernation.after", problem)
+                // Other processes only need to know that the API servers sleep. This one needs the time.
+                let lacks_idle_time = self.hibernates() && self.hibernation.after.is_none();
+                ensure(!lacks_idle_time, "hibernation.after", problem)
             }
             Component::Etcd => {
                 let expects_data = self.restore.url.is_some()
@@ -144,40 +146,43 @@ fn reject_file_contents(Config { api_server: api, backup, restore, .. }: &Config
     Ok(())
 }
 
-/// The rules that hold for any subset of the keys, because the defaults satisfy them.
-fn sections(config: &Config) -> Checked {
+/// Checks the rules that apply both to a whole control plane and to one process. A process receives only
+/// some of the keys, and the defaults of the others satisfy these rules.
+fn check_sections(config: &Config) -> Checked {
     config.logging.check().map_err(|error| ConfigError::new("logging.level", error))?;
     let problem = "copy each entry from the message of the rejected change, such as end-backup/1798737068";
     ensure(config.accepted_changes.are_valid(), "acceptedChanges", problem)?;
 
     subnets::service_subnets(&config.network)?;
-    domain(&config.network.dns_domain, "network.dnsDomain")?;
+    check_domain(&config.network.dns_domain, "network.dnsDomain")?;
 
     ensure([1, 3, 5].contains(&config.etcd.replicas), "etcd.replicas", "use 1, 3 or 5")?;
     within(&config.api_server.replicas, 1..=16, "apiServer.replicas")?;
     within(&config.controller_manager.replicas, 1..=8, "controllerManager.replicas")?;
     within(&config.scheduler.replicas, 1..=8, "scheduler.replicas")?;
     within(&config.cloud_controller_manager.replicas, 1..=8, "cloudControllerManager.replicas")?;
+
     let mut labels = config.cloud_controller_manager.service_accounts.iter().flat_map(|it| it.split('.'));
     let problem = "use names of ServiceAccounts, such as cloud-provider";
     ensure(labels.all(is_dns_label), "cloudControllerManager.serviceAccounts", problem)?;
+
     within(&config.konnectivity.replicas, 1..=8, "konnectivity.replicas")?;
 
     for (section, _, given) in Component::ALL.into_iter().filter_map(|it| config.section(it)) {
-        supervision(section, given)?;
+        check_supervision(section, given)?;
     }
     positive(config.hibernation.after, "hibernation.after")?;
 
-    clients(config)?;
-    etcd(config)?;
+    check_clients(config)?;
+    check_etcd(config)?;
     external_etcd::check(config)?;
-    api_server(config)?;
-    certificate_authority(config)?;
-    nodes(config)?;
-    backup(config)
+    check_api_server(config)?;
+    check_certificate_authority(config)?;
+    check_nodes(config)?;
+    check_backup(config)
 }
 
-fn supervision(section: &str, given: &Supervision) -> Checked {
+fn check_supervision(section: &str, given: &Supervision) -> Checked {
     let key = |name: &str| format!("{section}.supervision.{name}");
     ensure(given.max_crashes != Some(0), key("maxCrashes"), "use at least 1")?;
 
@@ -191,7 +196,8 @@ fn supervision(section: &str, given: &Supervision) -> Checked {
     positive(given.crash_window, key("crashWindow"))
 }
 
-fn clients(config: &Config) -> Checked {
+/// Checks the clients that get a kubeconfig: Cluster API, and the entries of `kubeconfigs`.
+fn check_clients(config: &Config) -> Checked {
     let problem =
         "Cluster API stays connected, so the control plane would never sleep; remove hibernation.after";
     ensure(!(config.cluster_api.enabled && config.hibernates()), "clusterAPI.enabled", problem)?;
@@ -214,7 +220,7 @@ fn has_valid_names(grant: &Grant) -> bool {
         && grant.namespace.as_deref().is_none_or(is_dns_label)
 }
 
-fn etcd(Config { etcd, .. }: &Config) -> Checked {
+fn check_etcd(Config { etcd, .. }: &Config) -> Checked {
     let defragmentation = &etcd.defragmentation;
     within(&defragmentation.min_free_percent, 1..=99, "etcd.defragmentation.minFreePercent")?;
     at_least(
@@ -225,7 +231,7 @@ fn etcd(Config { etcd, .. }: &Config) -> Checked {
     at_least(etcd.update_settle_time, timings::MIN_UPDATE_SETTLE_TIME, "etcd.updateSettleTime")
 }
 
-fn api_server(Config { api_server: api, .. }: &Config) -> Checked {
+fn check_api_server(Config { api_server: api, .. }: &Config) -> Checked {
     within(&api.service.port, 1..=u16::MAX, "apiServer.service.port")?;
     within(&api.goaway_chance, 0.0..=0.02, "apiServer.goawayChance")?;
 
@@ -244,7 +250,7 @@ fn api_server(Config { api_server: api, .. }: &Config) -> Checked {
     positive(kms.timeout, "apiServer.encryption.kms.timeout")
 }
 
-fn certificate_authority(Config { certificate_authority: authority, .. }: &Config) -> Checked {
+fn check_certificate_authority(Config { certificate_authority: authority, .. }: &Config) -> Checked {
     for (profile, lifetime) in &authority.lifetimes {
         at_least(
             *lifetime,
@@ -265,9 +271,9 @@ fn certificate_authority(Config { certificate_authority: authority, .. }: &Confi
     Ok(())
 }
 
-fn nodes(Config { nodes, addons, .. }: &Config) -> Checked {
+fn check_nodes(Config { nodes, addons, .. }: &Config) -> Checked {
     for suffix in &nodes.serving_certificates.allowed_dns_suffixes {
-        domain(suffix, "nodes.servingCertificates.allowedDNSSuffixes")?;
+        check_domain(suffix, "nodes.servingCertificates.allowedDNSSuffixes")?;
     }
 
     for (fields, key) in [
@@ -278,10 +284,13 @@ fn nodes(Config { nodes, addons, .. }: &Config) -> Checked {
         ensure(!has_type, key, "remove apiVersion and kind, which cannot be changed")?;
     }
 
-    within(&addons.core_dns.replicas.unwrap_or(1), 1..=1000, "addons.coreDNS.replicas")
+    if let Some(replicas) = &addons.core_dns.replicas {
+        within(replicas, 1..=1000, "addons.coreDNS.replicas")?;
+    }
+    Ok(())
 }
 
-fn backup(Config { backup, restore, .. }: &Config) -> Checked {
+fn check_backup(Config { backup, restore, .. }: &Config) -> Checked {
     positive(backup.retention, "backup.retention")?;
     positive(backup.base_interval, "backup.baseInterval")?;
     positive(backup.verify_interval, "backup.verifyInterval")?;
@@ -292,9 +301,9 @@ fn backup(Config { backup, restore, .. }: &Config) -> Checked {
     ensure(restore.parsed_time()?.is_none() || restore.revision == 0, "restore.revision", problem)
 }
 
-/// Checks that the keys for backup, restore and import fit together. Each needs several keys, which
-/// different processes read.
-fn data_sources(Config { backup, restore, import, .. }: &Config) -> Checked {
+/// Checks that the keys for backup, restore and import fit together. Different processes read these
+/// keys, so only the description of a whole control plane has all of them.
+fn check_data_sources(Config { backup, restore, import, .. }: &Config) -> Checked {
     let problem = "a backup needs a key; run `age-keygen`, keep its output safe, and list the public key";
     ensure(backup.url.is_none() || !backup.recipients.is_empty(), "backup.recipients", problem)?;
 
@@ -319,7 +328,7 @@ fn data_sources(Config { backup, restore, import, .. }: &Config) -> Checked {
     ensure(!has_snapshot || import.directory.is_some() || import.secret_name.is_some(), "import", problem)
 }
 
-fn peer(component: Component, peer: &Peer) -> Checked {
+fn check_peer(component: Component, peer: &Peer) -> Checked {
     let key = format!("peers.{component}");
     ensure(peer.service.is_none() || peer.replicas.is_empty(), &key, "set either `service` or `replicas`")?;
     ensure(peer.stateful_set.is_none() || component == Component::Etcd, &key, "only etcd has `statefulSet`")?;
@@ -346,10 +355,11 @@ fn at_least(Period(given): Period, minimum: Duration, key: &str) -> Checked {
     )
 }
 
+/// Rejects a duration of zero. An unset one is valid.
 fn positive(period: impl Into<Option<Period>>, key: impl Display) -> Checked {
     ensure(period.into().is_none_or(|it| !it.0.is_zero()), key, "use a duration greater than zero")
 }
 
-fn domain(name: &str, key: &str) -> Checked {
+fn check_domain(name: &str, key: &str) -> Checked {
     ensure(name.split('.').all(is_dns_label), key, "use a lowercase domain, such as example.com")
 }

@@ -221,6 +221,7 @@ pub struct Restore {
     pub identity_secret: Option<String>,
     pub identity_file: Option<PathBuf>,
     pub time: Option<String>,
+    // The etcd revision to restore, or 0 for no such target.
     pub revision: i64,
     pub cluster: Option<String>,
     pub credentials_secret: Option<String>,
@@ -287,10 +288,15 @@ impl Restore {
         parsed.map_err(|_| ConfigError::new("restore.time", problem))
     }
 
-    /// Identifies the restore, if there is one. The key Secrets record this text, so that a changed
-    /// value is rejected instead of ignored. The query of the URL only says how to reach the store.
+    /// Returns a text that identifies the requested restore, or `None` without `restore.url`.
+    ///
+    /// The key Secrets record this text, so that a changed value is rejected instead of ignored. It omits
+    /// the query of the URL, which only says how to reach the store.
     pub fn request(&self) -> Option<String> {
-        let mut words = vec![self.url.as_ref()?.split('?').next()?.to_owned()];
+        let url = self.url.as_deref()?;
+        let without_query = url.split_once('?').map_or(url, |(location, _query)| location);
+
+        let mut words = vec![without_query.to_owned()];
         if let Some(cluster) = &self.cluster {
             words.push(format!("({cluster})"));
         }

@@ -22,6 +22,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// Writes Events. Clones are cheap and share the deduplication state.
 #[derive(Debug, Clone)]
 pub struct PodEvents {
+    /// The client that writes the Events, and the Pod that they are about. `None` disables Events.
     target: Option<(Management, PodReference)>,
     component: Component,
     last: Arc<Mutex<Option<LastEvent>>>,
@@ -35,6 +36,7 @@ struct LastEvent {
 }
 
 impl LastEvent {
+    /// Returns whether this Event has reported `why`, and is not yet due to be repeated.
     fn is_current(&self, why: &str) -> bool {
         self.why == why && self.at.elapsed() < REPEAT_INTERVAL
     }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use crate::config::HostPort;
 
 const DNS_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for a name that has hints. It is below the time that a proxy allows for one name.
+/// The timeout for a name that has hints. It is below the time that a proxy allows for one name, so the
+/// proxy still gets the hints if DNS does not respond.
 const DNS_TIMEOUT_WITH_HINTS: Duration = Duration::from_millis(800);
 
 /// `HOST:PORT`, where the host has one address per replica.

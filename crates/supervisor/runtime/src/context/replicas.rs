@@ -9,7 +9,8 @@ use crate::ReplicaService;
 /// The source of the other replicas' addresses.
 #[derive(Debug, Clone)]
 pub enum Replicas {
-    /// Health URLs that the component finds itself, if it can. `None` while it is still searching.
+    /// Health URLs that the component finds itself, as an adopted API server does. `None` while it is
+    /// still searching. The list stays empty for a component that does not search.
     Discovered(watch::Sender<Option<Vec<String>>>),
     /// A fixed list of health URLs.
     Listed(Vec<String>),

@@ -60,7 +60,9 @@ pub(crate) struct FileSource {
     paths: Paths,
     store: RuntimeDirectory,
     registry: StatusRegistry,
+    /// The path of [`WAS_READY`].
     was_ready: PathBuf,
+    /// When the child was last seen ready. `None` if it has never worked with the copies.
     last_ready: Option<Instant>,
     /// `credentials.caOverlap`.
     overlap: Duration,
@@ -70,16 +72,18 @@ pub(crate) struct FileSource {
     pub(crate) restart_is_overdue: Rc<Cell<bool>>,
 }
 
+/// An input, and what the previous poll has found.
 struct Watched {
     input: FileInput,
     reload: ReloadBehavior,
-    /// The content at the previous poll.
+    /// The content at the previous poll. `None` before the first poll, or if a file was unreadable.
     seen: Option<Vec<String>>,
     /// Whether the copies were made from that content, and no switch of CAs will change them.
     is_copied: bool,
 }
 
 impl FileSource {
+    /// Watches those `inputs` that are among the component's `credentials`, and ignores the others.
     pub(crate) fn new(
         inputs: Vec<FileInput>,
         credentials: &Credentials,
@@ -96,6 +100,7 @@ impl FileSource {
         inputs.sort_by_key(|it| !matches!(it.input.item, Changed::Bundle(_)));
 
         let was_ready = root.join(WAS_READY);
+        // If the child was ready in an earlier container, its copies are protected from the start.
         let last_ready = was_ready.exists().then(Instant::now);
         Self {
             inputs,
@@ -124,7 +129,8 @@ impl FileSource {
         let mut outbox = Outbox::new(changes);
         let mut files = FileChanges::default();
         while !self.inputs.is_empty() {
-            // A rejected file or a switch of CAs also depends on the time and on the child.
+            // Normally only a changed file needs a poll. But a rejection or a switch of CAs can also end
+            // with time or with the child's readiness, so those need a poll every second.
             let is_settled = self.load_by.is_empty() && self.inputs.iter().all(|it| it.is_copied);
             if is_settled {
                 files.wait_or(self.registry.next_check(POLL_INTERVAL)).await;
@@ -141,6 +147,8 @@ impl FileSource {
             }
             outbox.deliver();
         }
+
+        // No credential comes from files.
         std::future::pending().await
     }
 
@@ -157,6 +165,8 @@ impl FileSource {
         }
     }
 
+    /// Updates the copies of all inputs, and returns those that have changed.
+    ///
     /// With `debounce`, content counts only when two polls agree, because it may be written in parts.
     fn poll(&mut self, debounce: bool) -> Vec<Change> {
         self.record_readiness();
@@ -189,7 +199,7 @@ impl FileSource {
 
         let before = self.copies(item);
         let copied = match texts {
-            Ok(texts) => self.copy(index, &texts),
+            Ok(texts) => self.update_copies(index, &texts),
             Err(error) => Err(CopyError::Read(error)),
         };
         let has_changed = self.copies(item) != before;
@@ -210,14 +220,14 @@ impl FileSource {
         self.paths.runtime_directory().join(format!("switch-{authority}.json"))
     }
 
-    /// Returns the scheduled switch of an item's CA.
+    /// Returns the scheduled switch of an item's CA. A missing or unreadable file counts as no switch.
     fn switch(&self, item: Changed) -> Option<Switch> {
         let file = self.switch_file(authority_of(item)?);
         serde_json::from_str(&read(&file).ok()?).ok()
     }
 
     /// Starts, keeps or ends the switch to the bundle `new`.
-    fn schedule(&self, authority: Authority, new: &str) -> Result<(), FileError> {
+    fn schedule_switch(&self, authority: Authority, new: &str) -> Result<(), FileError> {
         let Current { in_use, certificates, switch: stored, now, .. } =
             self.current(Changed::Bundle(authority));
         let old = in_use.concat();
@@ -227,6 +237,7 @@ impl FileSource {
             _ => Switch::plan(&old, new, &certificates, self.overlap, now),
         };
 
+        // An empty text removes the detail from the status.
         let steps = next.as_ref().map_or_else(String::new, Switch::describe);
         self.registry.detail(&format!("switch of ca-{authority}"), &steps);
         if next == stored {
@@ -243,13 +254,16 @@ impl FileSource {
         write_private(&file, serde_json::json!(next).to_string().as_bytes())
     }
 
-    /// Updates the copies. Without a valid copy, a survivable defect is reported but copied too.
-    fn copy(&mut self, index: usize, texts: &[String]) -> Result<(), CopyError> {
+    /// Replaces the copies of an input with what [`accept`] makes of `texts`.
+    ///
+    /// If there is no valid copy, files with a defect that the child survives are copied too, so that the
+    /// child can start. The defect is still returned.
+    fn update_copies(&mut self, index: usize, texts: &[String]) -> Result<(), CopyError> {
         let input = &self.inputs[index].input;
         if let Changed::Bundle(authority) = input.item
             && validity(&texts[0]).is_ok()
         {
-            self.schedule(authority, &texts[0])?;
+            self.schedule_switch(authority, &texts[0])?;
         }
 
         let current = self.current(input.item);
@@ -282,12 +296,14 @@ impl FileSource {
                 }
                 write_public(&self.store.trust(authority), new[0].as_bytes())?;
                 if let Some(switch) = switch {
-                    // This leaves another quarter for the restarts, before the certificates change.
+                    // The certificates change at the midpoint of the switch. Waiting for the other replicas
+                    // for one quarter leaves the second quarter for the restarts.
                     let delay = switch.length() / 4;
                     self.load_by.entry(authority).or_insert_with(|| Instant::now() + delay);
                 }
             }
             Changed::Keys(set) => {
+                // Files have no generation, so the copies count their own, starting at 1.
                 let generation = self.store.key_generation(set).unwrap_or(0) + 1;
                 let files = set.files().iter().map(ToString::to_string).zip(new).collect();
                 self.store.write_keys(set, &SharedKeys { generation, files })?;
@@ -296,24 +312,33 @@ impl FileSource {
         Ok(())
     }
 
-    /// Returns the content of all files of an item, or nothing if one is missing.
+    /// Returns the content of an item's copies, in the order of [`Paths::files`]. The list is empty if any
+    /// of them is missing or unreadable.
     fn copies(&self, item: Changed) -> Vec<String> {
         self.paths.files(item).iter().map(|path| read(path)).collect::<Result<_, _>>().unwrap_or_default()
     }
 
+    /// Returns whether new files must be compatible with the item's copies, because the child has worked
+    /// with them. For certificates and bundles, that ends after [`PROTECTED_FOR`] without a ready child.
+    ///
+    /// Keys stay protected. An outage of etcd also makes a child unready, and the copy of a key may be the
+    /// last one.
+    fn is_protected(&self, item: Changed) -> bool {
+        let is_key = matches!(item, Changed::Keys(_));
+        self.last_ready.is_some_and(|at| is_key || at.elapsed() < PROTECTED_FOR)
+    }
+
+    /// Collects the state against which [`accept`] checks an item's files.
     fn current(&self, item: Changed) -> Current {
+        // A key set has no CA, so its bundle and its certificates are empty.
         let authority = authority_of(item);
         let bundle = authority.map(|it| self.copies(Changed::Bundle(it)).concat()).unwrap_or_default();
         let items = self.inputs.iter().map(|it| it.input.item);
         let signed =
             items.filter(|it| matches!(it, Changed::Certificate(_)) && authority_of(*it) == authority);
 
-        // An outage of etcd also makes a child unready, and the copy of a key may be the last one.
-        let is_key = matches!(item, Changed::Keys(_));
-        let is_protected = self.last_ready.is_some_and(|at| is_key || at.elapsed() < PROTECTED_FOR);
-
         Current {
-            in_use: if is_protected { self.copies(item) } else { Vec::new() },
+            in_use: if self.is_protected(item) { self.copies(item) } else { Vec::new() },
             bundle,
             bundle_is_loaded: self.registry.document().ready
                 && authority.is_some_and(|it| is_loaded(it, &self.registry, &self.paths)),
@@ -323,6 +348,8 @@ impl FileSource {
         }
     }
 
+    /// Shows in the status why the files were rejected, if they were, and the validity of a
+    /// certificate's copy.
     fn report(&self, item: Changed, reload: ReloadBehavior, last_failure: Option<String>) {
         self.registry.rejected_file(&name(item), last_failure.as_deref());
         if let Changed::Certificate(_) = item
@@ -356,7 +383,8 @@ impl FileSource {
         matches!(self.check_copies(input), Some(Ok(())))
     }
 
-    /// Returns `None` if there are no copies. Copies of keys are always valid.
+    /// Checks the copies as if they were new files. Returns `None` if there are no copies. Copies of keys
+    /// are always valid.
     fn check_copies(&self, input: &FileInput) -> Option<Result<(), Rejection>> {
         let copies = self.copies(input.item);
         if copies.is_empty() {
@@ -404,7 +432,7 @@ fn read_input(input: &FileInput) -> Result<Vec<String>, FileError> {
     input.paths.iter().chain(optional).map(|path| read(path)).collect()
 }
 
-/// Any mode is accepted, because the kubelet mounts Secrets with 0644 by default.
+/// Reads a file as text. Any mode is accepted, because the kubelet mounts Secrets with 0644 by default.
 fn read(path: &Path) -> Result<String, FileError> {
     Ok(String::from_utf8_lossy(&read_limited(path, MAX_FILE_SIZE)?).into_owned())
 }

@@ -65,8 +65,11 @@ impl Loaded {
         let mut previous_child = None;
         loop {
             let child = self.registry.child_pid();
-            if files.take() || child != previous_child || self.authorities.awaits_reload() {
+            let has_changed = files.take() || child != previous_child;
+            // A pending reload can complete with time alone, so check it without a change too.
+            if has_changed || self.authorities.awaits_reload() {
                 if child.is_none() {
+                    // No process holds older files, so those on disk count as loaded.
                     self.child_starts();
                 } else {
                     self.keys.poll();

@@ -35,10 +35,13 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Follows the ConfigMap until dropped.
 pub(crate) struct TrustMirror {
+    /// The ConfigMap's kind and name, for messages.
     object: String,
     directory: PathBuf,
     seen: watch::Receiver<Seen>,
-    version: watch::Receiver<TrustVersion>,
+    /// The version of the ConfigMap according to the certificate authority.
+    reported: watch::Receiver<TrustVersion>,
+    /// A start signal: canceling it lets the long poll of the certificate authority begin.
     may_poll: CancellationToken,
     _following: AbortOnDropHandle<()>,
     _polling: AbortOnDropHandle<Infallible>,
@@ -49,7 +52,8 @@ pub(crate) struct TrustMirror {
 struct Seen {
     status: String,
     owners: Vec<OwnerReference>,
-    /// The resource version that the files have.
+    /// The resource version that the files have. `None` after a failed read or write, which keeps the
+    /// watch running.
     version: Option<String>,
 }
 
@@ -64,7 +68,7 @@ impl TrustMirror {
     ) -> Self {
         let object = format!("ConfigMap {}/{name}", api.namespace());
 
-        let (report, version) = watch::channel(TrustVersion::default());
+        let (report, reported) = watch::channel(TrustVersion::default());
         let may_poll = CancellationToken::new();
         let until_allowed = may_poll.clone().cancelled_owned();
         let polling = tokio::task::spawn_local(async move {
@@ -77,7 +81,7 @@ impl TrustMirror {
             let name = name.to_owned();
             let object = object.clone();
             let directory = directory.clone();
-            let mut reported = version.clone();
+            let mut reported = reported.clone();
             async move {
                 loop {
                     let watching = follow::<ConfigMap>(&api, &name, |followed| {
@@ -89,6 +93,7 @@ impl TrustMirror {
                         confirmed = until_confirmed(&reported, &sender) => confirmed,
                     };
 
+                    // The watch has ended. It starts again after a doubt, or for the periodic resync.
                     let doubt = until_in_doubt(&mut reported, &confirmed);
                     let _resync = timeout(jitter(RESYNC_INTERVAL), doubt).await;
                 }
@@ -99,7 +104,7 @@ impl TrustMirror {
             object,
             directory,
             seen,
-            version,
+            reported,
             may_poll,
             _following: AbortOnDropHandle::new(following),
             _polling: AbortOnDropHandle::new(polling),
@@ -110,7 +115,7 @@ impl TrustMirror {
     /// certificates, so that the poll does not begin with a backoff.
     pub(crate) async fn follow_updates(&self) {
         self.may_poll.cancel();
-        let _is_late = timeout(FIRST_UPDATE_TIMEOUT, self.version.clone().changed()).await;
+        let _is_late = timeout(FIRST_UPDATE_TIMEOUT, self.reported.clone().changed()).await;
     }
 
     /// Returns the condition that all of `bundles` are in the directory.
@@ -170,8 +175,8 @@ async fn until_confirmed(reported: &watch::Receiver<TrustVersion>, seen: &watch:
     }
 }
 
-/// Returns when the ConfigMap has another version, or the certificate authority is unreachable. The
-/// cause of that may be an outdated bundle.
+/// Waits until the files may be outdated: the ConfigMap has another version, or the certificate
+/// authority is unreachable, which an outdated bundle can cause.
 async fn until_in_doubt(reported: &mut watch::Receiver<TrustVersion>, version: &str) {
     let is_in_doubt = |it: &TrustVersion| match it {
         TrustVersion::Known(known) => known != version,
@@ -184,19 +189,22 @@ async fn until_in_doubt(reported: &mut watch::Receiver<TrustVersion>, version: &
 
 /// Writes the files of the ConfigMap, and publishes what was seen.
 fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, sender: &watch::Sender<Seen>) {
-    let (status, owners, version) = match followed {
-        Followed::Present(map) => match write_bundles(&map, directory) {
-            Ok(status) => {
-                let is_complete = write_generations(&map, directory);
-                let version = if is_complete { map.metadata.resource_version } else { None };
-                (status, map.metadata.owner_references, version)
+    let mut owners = None;
+    let mut version = None;
+    let status = match followed {
+        Followed::Present(map) => {
+            let bundles = write_bundles(&map, directory);
+            let is_complete = bundles.is_ok() && write_generations(&map, directory);
+            if is_complete {
+                version = map.metadata.resource_version;
             }
-            Err(status) => (status, map.metadata.owner_references, None),
-        },
-        Followed::Absent => {
-            ("does not exist yet; the certificate authority creates it at startup".to_owned(), None, None)
+            owners = map.metadata.owner_references;
+            match bundles {
+                Ok(status) | Err(status) => status,
+            }
         }
-        Followed::Unavailable(error) => (error.summary(), None, None),
+        Followed::Absent => "does not exist yet; the certificate authority creates it at startup".to_owned(),
+        Followed::Unavailable(error) => error.summary(),
     };
 
     sender.send_if_modified(|seen| {
@@ -206,6 +214,7 @@ fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, s
         }
         seen.status = status;
         seen.version = version;
+        // Without new owners, the last known ones stay.
         if let Some(owners) = owners {
             seen.owners = owners;
         }
@@ -213,7 +222,7 @@ fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, s
     });
 }
 
-/// Writes changed bundles and returns a status line.
+/// Writes changed bundles. Both a success and a failure return a status line.
 fn write_bundles(map: &ConfigMap, directory: &Path) -> Result<String, String> {
     let mut present = Vec::new();
     for authority in Authority::ALL {
@@ -232,8 +241,10 @@ fn write_bundles(map: &ConfigMap, directory: &Path) -> Result<String, String> {
     })
 }
 
-/// Returns whether the file is current. A failure is not fatal: without this file, the supervisor
-/// learns of new shared keys later, and cluster-bootstrap becomes ready later.
+/// Writes the published key generations, if the ConfigMap has any. Returns `false` if the write fails.
+///
+/// A failure is not fatal: without this file, the supervisor learns of new shared keys later, and
+/// cluster-bootstrap becomes ready later.
 fn write_generations(map: &ConfigMap, directory: &Path) -> bool {
     let Some(generations) = entry(map, files::GENERATIONS) else { return true };
     if let Err(error) = write_if_changed(&directory.join(files::GENERATIONS), generations) {

@@ -37,6 +37,7 @@ pub(super) async fn follow(authority: &AuthorityClient, version: &watch::Sender<
     loop {
         match authority.next_update(known_tag).await {
             Ok(update) => {
+                // `None` means that the poll has ended without a change.
                 if let Some(update) = update {
                     known_tag = Some(update.tag);
                     address_hints::set(update.addresses);
@@ -50,7 +51,8 @@ pub(super) async fn follow(authority: &AuthorityClient, version: &watch::Sender<
                     _ => TrustVersion::Unreachable,
                 });
 
-                // A poll that was waiting has confirmed the hints until now.
+                // With a tag, this is the first failure after a success, so the hints were current until
+                // now. Without the tag, the next request returns a full update at once.
                 if known_tag.take().is_some() {
                     confirmed_at = Instant::now();
                 }

@@ -15,14 +15,23 @@ use crate::lifecycle::memory_limit::MemoryLimit;
 use crate::lifecycle::no_proxy::bypass_proxy;
 use crate::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, RestartCheck, Supervised};
 
+/// A component's hooks, wrapped in the behavior that all supervisors share.
 #[derive(Debug)]
 pub(crate) struct ManagedChild<S> {
     pub(crate) component: S,
     pub(crate) in_use: Rc<Loaded>,
     pub(crate) memory: Rc<MemoryLimit>,
+    /// Set once the child has missed the deadline for loading a replaced CA.
     pub(crate) restart_is_overdue: Rc<Cell<bool>>,
     pub(crate) credentials: Credentials,
     pub(crate) registry: StatusRegistry,
+}
+
+impl<S> ManagedChild<S> {
+    /// Returns whether a restart is under way that may no longer be delayed. A stop keeps its delay.
+    fn is_in_overdue_restart(&self) -> bool {
+        self.restart_is_overdue.get() && self.registry.document().state == State::Restarting
+    }
 }
 
 impl<S: Supervised> Supervised for ManagedChild<S> {
@@ -57,7 +66,7 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
 
     async fn delay_shutdown(&self, progress: &dyn Progress) {
         let overdue = async {
-            while !(self.restart_is_overdue.get() && self.registry.document().state == State::Restarting) {
+            while !self.is_in_overdue_restart() {
                 base_wait::next_tick(Duration::from_secs(1)).await;
             }
         };

@@ -36,7 +36,8 @@ const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often the cgroup's kills are counted while the child is healthy. Other processes can share the
 /// cgroup, and an earlier kill of one of them says nothing about the child.
 const KILL_COUNT_INTERVAL: Duration = Duration::from_secs(30);
-/// Children log harmless errors while they start, which takes 3 to 10 s.
+/// After this time, the status of a starting child shows its last error. Children log harmless errors
+/// during a normal start, which takes 3 to 10 s.
 const LONG_START: Duration = Duration::from_secs(20);
 
 /// The settings of [`run`].
@@ -125,6 +126,7 @@ impl Reporter<'_> {
     fn enter(&self, state: State, reason: &str, is_fault: bool) {
         self.state.set(state);
         if state == State::Running {
+            // The child has recovered, so the last crash is cleared.
             self.registry.detail(LAST_CRASH_DETAIL, "");
             self.registry.signal(|signals| {
                 signals.crashed = false;
@@ -138,7 +140,7 @@ impl Reporter<'_> {
         }
     }
 
-    fn restarts(&self, why: &str) {
+    fn restarting(&self, why: &str) {
         self.registry.detail(LAST_RESTART_DETAIL, &describe_restart(time::OffsetDateTime::now_utc(), why));
     }
 
@@ -153,6 +155,7 @@ impl Reporter<'_> {
 
 impl Progress for Reporter<'_> {
     fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
+        // The component waits either before a start, or while it delays a shutdown.
         match self.state.get() {
             State::Waiting => self.registry.waiting(State::Waiting, awaits, None),
             state => self.registry.enter(state, &format!("delaying SIGTERM, waiting for {awaits}")),
@@ -163,6 +166,29 @@ impl Progress for Reporter<'_> {
     }
 }
 
+/// The standard error of a child.
+struct ChildStderr {
+    relay: Relay,
+    /// The error found in it so far.
+    last_error: Arc<Mutex<LastError>>,
+}
+
+/// A reading of the cgroup's counter of out-of-memory kills.
+#[derive(Clone, Copy)]
+struct KillCount {
+    kills: u64,
+    read_at: Instant,
+}
+
+/// The result of [`probe`].
+struct ProbeResult {
+    /// `None` if the probe timed out.
+    health: Option<Health>,
+    /// Whether the child was running or waiting for a CPU while the probe waited.
+    was_busy: bool,
+}
+
+/// The child, its state machine, and the operations that are in progress for it.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about the child")]
 struct Driver<'a, S> {
     supervised: &'a S,
@@ -173,8 +199,7 @@ struct Driver<'a, S> {
     preparing: OptionalFuture<'a, Result<ChildCommand, PrepareError>>,
     command: Option<ChildCommand>,
     child: Option<Child>,
-    /// The child's standard error, and the error found in it so far.
-    stderr: Option<(Relay, Arc<Mutex<LastError>>)>,
+    stderr: Option<ChildStderr>,
     /// When the child was spawned, until it has been ready.
     starting_since: Option<Instant>,
     /// Whether the child was sent a signal since its spawn or thaw. If not, its exit is reported as
@@ -182,11 +207,11 @@ struct Driver<'a, S> {
     signaled: bool,
     /// Whether a crash, a failed spawn or a kill causes the next state.
     is_fault: bool,
-    /// The cgroup's out-of-memory kills that the child has survived, and when they were counted. `None`
-    /// if they are unknown, or after the supervisor's own SIGKILL.
-    survived_kills: Option<(u64, Instant)>,
+    /// The cgroup's out-of-memory kills that the child has survived. `None` if they are unknown, or
+    /// after the supervisor's own SIGKILL.
+    survived_kills: Option<KillCount>,
     /// The next [`probe`], including the pause before it.
-    probing: OptionalFuture<'a, (Option<Health>, bool)>,
+    probing: OptionalFuture<'a, ProbeResult>,
     /// Whether the child was busy during the probe that has just ended.
     was_busy: bool,
     last_probe: Instant,
@@ -283,7 +308,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
     fn observe(&mut self, observation: Observation) -> Vec<Action> {
         let actions = self.machine.observe(self.began.elapsed(), observation);
         if let Some(why) = self.machine.take_restart_cause() {
-            self.reporter.restarts(&why);
+            self.reporter.restarting(&why);
         }
         actions
     }
@@ -300,7 +325,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
         let supervised = self.supervised;
         self.until_sleep.keep_while(self.machine.may_sleep(), || supervised.until_sleep());
         self.until_wake.keep_while(self.machine.may_wake(), || supervised.until_wake());
-        let wakes_at = self.machine.wakes_at().map(|moment| self.began + moment);
+        let deadline = self.machine.next_deadline().map(|moment| self.began + moment);
 
         tokio::select! {
             biased;
@@ -313,7 +338,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 self.draining.cancel();
                 self.child_exited(exit, was_delayed).await
             }
-            () = sleep_until(wakes_at.unwrap_or(self.began)), if wakes_at.is_some() => {
+            // `select!` builds the future of a disabled branch too, but never polls it.
+            () = sleep_until(deadline.unwrap_or(self.began)), if deadline.is_some() => {
                 Observation::TimePassed
             }
             prepared = self.preparing.result() => match prepared {
@@ -323,7 +349,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 }
                 Err(error) => Observation::PrepareFailed(error_chain(&error)),
             },
-            (health, was_busy) = self.probing.result() => {
+            ProbeResult { health, was_busy } = self.probing.result() => {
                 self.was_busy = was_busy;
                 health.map_or(Observation::ProbeTimedOut, Observation::Probed)
             }
@@ -344,8 +370,9 @@ impl<'a, S: Supervised> Driver<'a, S> {
         }
     }
 
-    /// Returns the report if one of the actions is [`Action::Exit`].
+    /// Executes the actions in order. Returns the report if one of them is [`Action::Exit`].
     fn execute(&mut self, actions: Vec<Action>) -> Option<ExitReport> {
+        // The machine enters the new state before it sends the kill, so the fault is noted first.
         if actions.contains(&Action::SendKill) && !self.is_kill_planned() {
             self.is_fault = true;
         }
@@ -377,7 +404,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     self.survived_kills = None;
                     self.send(Signal::SIGKILL);
                     if let Some(why) = self.machine.hang() {
-                        self.reporter.crashed(&format!("it hung, and was killed: {why}"), false);
+                        let lost_lease = false;
+                        self.reporter.crashed(&format!("it hung, and was killed: {why}"), lost_lease);
                     }
                 }
                 Action::Freeze => self.send(Signal::SIGSTOP),
@@ -459,13 +487,14 @@ impl<'a, S: Supervised> Driver<'a, S> {
 
         self.spawned_before = true;
         self.signaled = false;
-        self.stderr = Some((relay, last_error));
+        self.stderr = Some(ChildStderr { relay, last_error });
         self.last_probe = Instant::now();
         self.starting_since = Some(self.last_probe);
         self.child = Some(child);
         Observation::Spawned
     }
 
+    /// Reports the exit with its likely cause. `was_delayed` means that SIGTERM was being delayed.
     async fn child_exited(&mut self, exit: ChildExit, was_delayed: bool) -> Observation {
         self.reporter.registry.child(None);
         self.reporter.registry.signal(|it| it.frozen = false);
@@ -508,17 +537,17 @@ impl<'a, S: Supervised> Driver<'a, S> {
     }
 
     fn is_kill_count_due(&self) -> bool {
-        self.survived_kills.is_some_and(|(_, at)| at.elapsed() >= KILL_COUNT_INTERVAL)
+        self.survived_kills.is_some_and(|count| count.read_at.elapsed() >= KILL_COUNT_INTERVAL)
     }
 
     fn count_kills(&mut self) {
-        self.survived_kills = out_of_memory_kills().map(|count| (count, Instant::now()));
+        self.survived_kills = out_of_memory_kills().map(|kills| KillCount { kills, read_at: Instant::now() });
     }
 
     /// Reports and returns an out-of-memory kill, if one caused the exit. Anyone can send SIGKILL,
     /// so the kernel must also have counted a kill.
     fn report_out_of_memory(&mut self, exit: ChildExit) -> Option<OutOfMemory> {
-        let (survived, _) = self.survived_kills.take()?;
+        let survived = self.survived_kills.take()?.kills;
         if exit != ChildExit::Signaled(Signal::SIGKILL as i32) || out_of_memory_kills()? <= survived {
             return None;
         }
@@ -546,13 +575,12 @@ impl<'a, S: Supervised> Driver<'a, S> {
 
     /// Returns the error that the running child has logged.
     fn error_so_far(&self) -> Option<String> {
-        let (_, last_error) = self.stderr.as_ref()?;
-        last_error.lock().ok()?.message()
+        self.stderr.as_ref()?.last_error.lock().ok()?.message()
     }
 
     /// Waits until the exited child's last lines are in the log, and returns its error.
     async fn last_error(&mut self) -> Option<String> {
-        let (relay, last_error) = self.stderr.take()?;
+        let ChildStderr { relay, last_error } = self.stderr.take()?;
         let _log_is_stalled = timeout(LAST_LINES_TIMEOUT, relay.finished()).await;
         last_error.lock().ok()?.message()
     }
@@ -590,9 +618,10 @@ impl<'a, S: Supervised> Driver<'a, S> {
         }
 
         let registry = self.reporter.registry.clone();
-        // A child that is ready although its probe is still open must not wait for the next tick.
-        let passed = self.probe_passed && !registry.signals().is_slow();
-        let begins = if passed { Instant::now() } else { (self.last_probe + every).max(Instant::now()) };
+        // A slow child passes while its request is still open. Its next probe follows the interval,
+        // and does not wait for the shared tick below.
+        let is_healthy = self.probe_passed && !registry.signals().is_slow();
+        let begins = if is_healthy { Instant::now() } else { (self.last_probe + every).max(Instant::now()) };
         self.last_probe = begins;
 
         let supervised = self.supervised;
@@ -600,7 +629,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
         let pid = self.child.as_ref().map(Child::pid);
         self.probing.begin(async move {
             // A healthy child is probed together with the process's other checks.
-            if passed {
+            if is_healthy {
                 registry.next_check(every).await;
             } else {
                 sleep_until(begins).await;
@@ -620,20 +649,20 @@ impl<'a, S: Supervised> Driver<'a, S> {
     }
 }
 
-/// Returns the child's health, or `None` after `limit`, and whether the child was busy meanwhile.
+/// Probes the child for at most `limit`, and checks whether it is busy meanwhile.
 ///
 /// The child's threads are read while the probe waits, because sending or canceling a request wakes even
 /// a hung child. A probe that ends earlier has received an answer or a refusal, which no load explains.
-async fn probe(supervised: &impl Supervised, pid: Option<u32>, limit: Duration) -> (Option<Health>, bool) {
+async fn probe(supervised: &impl Supervised, pid: Option<u32>, limit: Duration) -> ProbeResult {
     let mut health = std::pin::pin!(timeout(limit, supervised.health()));
     // A supervisor that is short of CPU can wake after both timers. It must still read the threads.
     tokio::select! {
         biased;
         () = tokio::time::sleep(limit / 3) => {
-            let is_busy = pid.is_some_and(base_process::is_runnable);
-            (health.await.ok(), is_busy)
+            let was_busy = pid.is_some_and(base_process::is_runnable);
+            ProbeResult { health: health.await.ok(), was_busy }
         }
-        health = &mut health => (health.ok(), false),
+        health = &mut health => ProbeResult { health: health.ok(), was_busy: false },
     }
 }
 

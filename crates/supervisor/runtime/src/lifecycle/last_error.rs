@@ -24,6 +24,7 @@ enum Severity {
 #[derive(Debug, Default)]
 pub struct LastError {
     best: Option<(Severity, String)>,
+    /// The number of lines that have followed `best`.
     lines_since: usize,
     /// The function in which a fault occurred. The message of a fault says nothing about its cause.
     faulting_function: Option<String>,
@@ -72,7 +73,7 @@ pub(crate) fn is_lost_lease(error: &str) -> bool {
     error.to_lowercase().contains("leaderelection lost")
 }
 
-/// Returns `None` for a line that is not an error.
+/// Classifies a line by its log format. Returns `None` for a line that is not an error.
 fn severity(line: &str) -> Option<Severity> {
     const FATAL: [&str; 8] = [
         "panic: ",
@@ -104,6 +105,7 @@ fn severity(line: &str) -> Option<Severity> {
         return None;
     }
 
+    // Kubernetes components log their last error with this message before they exit.
     Some(if line.contains(r#""command failed""#) { Severity::Fatal } else { Severity::Error })
 }
 
@@ -111,6 +113,7 @@ fn severity(line: &str) -> Option<Severity> {
 fn stack_frame(line: &str) -> Option<&str> {
     let (function, _arguments) = line.rsplit_once('(')?;
     let (host, _path) = function.split_once('/')?;
+    // Only the import paths outside the standard library start with a domain.
     (host.contains('.') && !function.contains(char::is_whitespace)).then_some(function)
 }
 
@@ -122,12 +125,14 @@ fn klog_level(line: &str) -> Option<u8> {
     date.iter().all(u8::is_ascii_digit).then_some(*level)
 }
 
+/// Returns the message and error of a JSON log line, or `None` if the line has neither.
 fn from_json(line: &str) -> Option<String> {
     let entry: Value = serde_json::from_str(line).ok()?;
     let parts: Vec<&str> = ["msg", "error", "err"].iter().filter_map(|key| entry[*key].as_str()).collect();
     (!parts.is_empty()).then(|| parts.join(": "))
 }
 
+/// Returns a text line without the prefixes of klog and cobra.
 fn from_text(line: &str) -> String {
     let text = match line.split_once("] ") {
         Some((_header, text)) if klog_level(line).is_some() => text,

@@ -73,7 +73,7 @@ pub(crate) enum Observation {
     ShutdownFutile(String),
     /// The component has finished its cleanup after the child's exit.
     CleanedUp,
-    /// The time of [`Machine::wakes_at`] was reached.
+    /// The time of [`Machine::next_deadline`] was reached.
     TimePassed,
 }
 
@@ -132,7 +132,7 @@ enum Phase {
     Preparing,
     /// The result of the spawn is pending.
     Spawning,
-    /// The child is running and has not been ready yet.
+    /// The child is running and has not been ready yet. In all phases, `spawned` is the time of its spawn.
     /// The startup timeout counts from `last_alive`, so a child that passes its liveness probes may
     /// take any time to become ready.
     Starting { spawned: Duration, last_alive: Duration },
@@ -144,7 +144,8 @@ enum Phase {
     Draining { until: Duration },
     /// SIGKILL was sent. This phase has no deadline, because a surviving process may still hold a
     /// lease, a port or a data directory. `fail_liveness_at` is `None` once liveness has failed.
-    Killed { spawned: Duration, fail_liveness_at: Option<Duration> },
+    /// `spawned` is kept only for a hung child, because only that kill counts as a crash.
+    Killed { spawned: Option<Duration>, fail_liveness_at: Option<Duration> },
     /// The child was reaped, and the component is cleaning up.
     CleaningUp { until: Duration, then: Then },
     /// The machine is waiting for the backoff to elapse.
@@ -169,12 +170,14 @@ struct Failing {
 }
 
 impl Failing {
-    /// A deadlocked child's timers still run, so a few busy moments mean nothing.
+    /// Returns whether the child was busy during at least half of the failures. A few busy moments
+    /// mean nothing, because a deadlocked child's timers still run.
     fn is_busy(self) -> bool {
         2 * self.busy >= self.times
     }
 
-    /// Killing an overloaded child would add a cold start to its load
+    /// Returns whether the failures have lasted long enough to kill the child. A busy child gets more
+    /// time, because a kill would add a cold start to its load
     /// (`docs/design/supervisors.md#timeouts`).
     fn is_hung(self, now: Duration, timings: &Timings) -> bool {
         let elapsed = now.saturating_sub(self.since);
@@ -298,8 +301,8 @@ impl Machine {
         self.child_error = error;
     }
 
-    /// Returns when [`Observation::TimePassed`] is due. This is unrelated to waking a sleeping child.
-    pub(crate) fn wakes_at(&self) -> Option<Duration> {
+    /// Returns when [`Observation::TimePassed`] is due.
+    pub(crate) fn next_deadline(&self) -> Option<Duration> {
         match &self.phase {
             Phase::Starting { last_alive, .. } => Some(*last_alive + self.timings.startup_timeout),
             Phase::Delaying { until, .. }
@@ -507,7 +510,8 @@ impl Machine {
     }
 
     fn hung(&mut self, now: Duration, spawned: Duration, why: String) {
-        self.phase = Phase::Killed { spawned, fail_liveness_at: Some(now + self.timings.kill_timeout) };
+        let fail_liveness_at = Some(now + self.timings.kill_timeout);
+        self.phase = Phase::Killed { spawned: Some(spawned), fail_liveness_at };
         self.enter(State::Restarting, format!("killing the hung child: {why}"));
         self.replacement = Some(Replacement::Hung(why));
         self.act(Action::SendKill);
@@ -559,6 +563,8 @@ impl Machine {
         self.replacement = Some(Replacement::Sleep(why));
     }
 
+    /// Thaws the frozen child, or starts a new one.
+    ///
     /// A child that is still shutting down is killed. It has no clients, and a new client cannot wait
     /// for kube-apiserver's shutdown delay.
     fn wake(&mut self, now: Duration, why: String) {
@@ -581,6 +587,7 @@ impl Machine {
         }
     }
 
+    /// Prepares the next child, unless a sleep is still in effect.
     fn start_next(&mut self) {
         match self.replacement.clone() {
             Some(Replacement::Sleep(_)) => self.phase = Phase::Asleep,
@@ -601,6 +608,8 @@ impl Machine {
         self.act(Action::BeginDelay);
     }
 
+    /// Ends a shutdown delay that has reached its deadline.
+    ///
     /// A stop proceeds, because its grace period is limited. A restart is postponed until it is
     /// requested again, and the child is supervised as before.
     fn delay_expired(&mut self, now: Duration) {
@@ -644,22 +653,23 @@ impl Machine {
         }
     }
 
+    /// Kills a child whose exit was requested, so that the exit is no crash.
     fn kill(&mut self, now: Duration, why: &str) {
-        // The spawn time is irrelevant, because this exit was requested and is not a crash.
         let fail_liveness_at = Some(now + self.timings.kill_timeout);
-        self.phase = Phase::Killed { spawned: Duration::ZERO, fail_liveness_at };
+        self.phase = Phase::Killed { spawned: None, fail_liveness_at };
         self.enter(self.terminating_state(), format!("SIGKILL sent: {why}"));
         self.act(Action::SendKill);
     }
 
     fn exited(&mut self, now: Duration, exit: ChildExit) {
+        // Only a crash needs the spawn time, so the phases of a requested exit do not keep it.
         let spawned = match self.phase {
             Phase::Starting { spawned, .. }
             | Phase::Running { spawned, .. }
             | Phase::Frozen { spawned }
             | Phase::Thawing { spawned, .. }
-            | Phase::Delaying { spawned, .. } => spawned,
-            Phase::Draining { .. } => now,
+            | Phase::Delaying { spawned, .. } => Some(spawned),
+            Phase::Draining { .. } => None,
             Phase::Killed { spawned, fail_liveness_at } => {
                 if fail_liveness_at.is_none() {
                     self.act(Action::RestoreLiveness);
@@ -668,16 +678,14 @@ impl Machine {
             }
             _ => return,
         };
+        let lived = spawned.map(|spawned| now.saturating_sub(spawned));
         let how = describe(exit, self.child_error.take().as_deref());
 
         // A stop makes this exit the last one, unless the component asked for another child and the
         // shutdown delay has time left.
         let stopping = self.stop_requested && self.delay_deadline.is_none_or(|until| now >= until);
-        let then = if stopping {
-            self.after_stop(exit, &how)
-        } else {
-            self.plan_next_child(now, spawned, exit, &how)
-        };
+        let then =
+            if stopping { self.after_stop(exit, &how) } else { self.plan_next_child(now, lived, exit, &how) };
 
         // At a stop, the cleanup may also use what the child has left of the shutdown timeout.
         let mut until = now + self.timings.cleanup_timeout;
@@ -692,7 +700,13 @@ impl Machine {
 
     /// Decides what follows an exit that does not finish a stop. The phase must still be the one in
     /// which the child exited.
-    fn plan_next_child(&mut self, now: Duration, spawned: Duration, exit: ChildExit, how: &str) -> Then {
+    fn plan_next_child(
+        &mut self,
+        now: Duration,
+        lived: Option<Duration>,
+        exit: ChildExit,
+        how: &str,
+    ) -> Then {
         if self.stop_requested {
             let reason = format!("the child exited ({how}) during the shutdown delay; restarting it");
             self.enter(State::Draining, reason);
@@ -722,9 +736,9 @@ impl Machine {
                 Then::Start { not_before: now }
             }
             Some(Replacement::Hung(why)) => {
-                self.after_crash(now, spawned, exit, &format!("the child hung ({why}) and was killed"))
+                self.after_crash(now, lived, exit, &format!("the child hung ({why}) and was killed"))
             }
-            _ => self.after_crash(now, spawned, exit, &format!("the child exited unexpectedly: {how}")),
+            _ => self.after_crash(now, lived, exit, &format!("the child exited unexpectedly: {how}")),
         }
     }
 
@@ -738,8 +752,9 @@ impl Machine {
         Then::Exit { code, reason }
     }
 
-    fn after_crash(&mut self, now: Duration, spawned: Duration, exit: ChildExit, what: &str) -> Then {
-        if let Some(pause) = self.crashes.count(now, Some(now.saturating_sub(spawned)), &self.timings) {
+    /// Plans a restart after the backoff, or the exit after too many crashes.
+    fn after_crash(&mut self, now: Duration, lived: Option<Duration>, exit: ChildExit, what: &str) -> Then {
+        if let Some(pause) = self.crashes.count(now, lived, &self.timings) {
             self.enter(State::Restarting, format!("{what}; restarting in {}", seconds(pause)));
             self.restart_cause = Some(what.to_owned());
             Then::Start { not_before: now + pause }
@@ -765,7 +780,7 @@ impl Machine {
     }
 
     fn time_passed(&mut self, now: Duration) {
-        if self.wakes_at().is_none_or(|moment| now < moment) {
+        if self.next_deadline().is_none_or(|moment| now < moment) {
             return;
         }
 
@@ -793,6 +808,7 @@ impl Machine {
                 self.cleaned_up(now);
             }
             Phase::BackingOff { .. } => self.prepare("checking dependencies"),
+            // This phase has a deadline only while a child is restarted during the delay of a stop.
             Phase::Preparing => {
                 self.act(Action::CancelPrepare);
                 self.exit(0, "stop requested; the shutdown delay ended before the child could restart");

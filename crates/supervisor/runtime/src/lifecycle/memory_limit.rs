@@ -26,6 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(4);
 pub(crate) struct MemoryLimit {
     /// False before the first child, and if the operator or the component sets the variable.
     is_derived: Cell<bool>,
+    /// The value derived at the child's start. `None` if no limit was found then.
     bytes: Cell<Option<u64>>,
 }
 
@@ -50,7 +51,8 @@ impl MemoryLimit {
         self.differs_from(go_memory_limit())
     }
 
-    /// A resize cannot remove a limit, so `None` after a limit is a failed read.
+    /// Returns whether `limit` is worth a new child. `None` never is: a resize cannot remove a limit,
+    /// so `None` after a limit is a failed read.
     fn differs_from(&self, limit: Option<u64>) -> bool {
         if !self.is_derived.get() {
             return false;
@@ -93,7 +95,8 @@ pub(crate) fn out_of_memory_kills() -> Option<u64> {
     kills_next_to(&limit_files(&fs::read_to_string("/proc/self/cgroup").ok()?))
 }
 
-/// Reads the innermost cgroup, because cgroup v1 does not count the kills in descendants.
+/// Reads the counter of kills in the directory of the last of `limit_files` that has one. That is the
+/// innermost cgroup, which matters because cgroup v1 does not count the kills in descendants.
 fn kills_next_to(limit_files: &[PathBuf]) -> Option<u64> {
     let counters =
         |limit: &PathBuf| ["memory.events", "memory.oom_control"].map(|it| limit.with_file_name(it));
@@ -109,6 +112,7 @@ fn limit_files(groups: &str) -> Vec<PathBuf> {
         PathBuf::from("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
     ];
 
+    // Each line is `ID:CONTROLLERS:PATH`. The line of cgroup v2 has no controllers.
     for line in groups.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else { continue };

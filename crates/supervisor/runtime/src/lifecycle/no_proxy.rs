@@ -19,14 +19,14 @@ pub(crate) fn bypass_proxy(
     environment: &mut BTreeMap<String, String>,
     inherited: impl Fn(&str) -> Option<String>,
 ) {
-    let own = environment.remove(NO_PROXY);
+    let from_component = environment.remove(NO_PROXY);
     let inherited = |name: &str| inherited(name).filter(|value| !value.is_empty());
     if PROXIES.iter().all(|name| inherited(name).is_none()) {
         return;
     }
 
-    let operators = inherited(NO_PROXY).or_else(|| inherited(LOWERCASE_NO_PROXY));
-    let lists = [operators, Some(SERVICES.to_owned()), own].into_iter().flatten();
+    let from_operator = inherited(NO_PROXY).or_else(|| inherited(LOWERCASE_NO_PROXY));
+    let lists = [from_operator, Some(SERVICES.to_owned()), from_component].into_iter().flatten();
     let hosts = lists.filter(|list| !list.is_empty()).collect::<Vec<_>>().join(",");
     environment.extend([NO_PROXY, LOWERCASE_NO_PROXY].map(|name| (name.to_owned(), hosts.clone())));
 }

@@ -27,9 +27,11 @@ pub async fn lines_starting_with(mut response: Response, prefixes: &[&str]) -> r
     Ok(String::from_utf8_lossy(&lines.selected).into_owned())
 }
 
+/// Selects lines from a body that arrives in chunks.
 #[derive(Default)]
 struct Lines {
     selected: Vec<u8>,
+    /// The line whose end has not arrived yet.
     current: Vec<u8>,
 }
 
@@ -48,6 +50,7 @@ impl Lines {
     }
 }
 
+/// Appends as many of `bytes` as fit within [`MAX_BYTES`].
 fn append(buffer: &mut Vec<u8>, bytes: &[u8]) {
     buffer.extend_from_slice(&bytes[..bytes.len().min(MAX_BYTES - buffer.len())]);
 }

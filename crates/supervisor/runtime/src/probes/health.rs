@@ -15,7 +15,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::probes::api_servers::ApiServer;
 
-/// The default liveness timeout. Any earlier response shows that the child is slow and not hung.
+/// The timeout of a request. It equals the default liveness timeout, because any earlier response
+/// shows that the child is slow and not hung.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One HTTPS health endpoint. At most one request is in flight.
@@ -32,20 +33,15 @@ pub struct HealthProbe {
 /// How a probe authenticates.
 #[derive(Debug)]
 enum Caller {
-    Anonymous {
-        authority: PathBuf,
-    },
+    /// Presents no certificate.
+    Anonymous { authority: PathBuf },
+    /// Presents the front-proxy certificate, and sends [`privileged`] requests.
     Privileged(TlsFiles),
+    /// Tries `identities` in turn, and does not verify the server.
     /// `next` is the index of the identity to use. One past the end is anonymous.
-    Adopted {
-        identities: Vec<TlsFiles>,
-        next: Cell<usize>,
-    },
-    Client {
-        files: TlsFiles,
-        server: ApiServer,
-        timeout: Duration,
-    },
+    Adopted { identities: Vec<TlsFiles>, next: Cell<usize> },
+    /// Presents an ordinary client certificate to `server`.
+    Client { files: TlsFiles, server: ApiServer, timeout: Duration },
 }
 
 impl Caller {
@@ -111,10 +107,8 @@ impl HealthProbe {
             Err(response) => response,
         };
 
-        // A server can allow anonymous health checks and reject all other requests.
         if let Caller::Adopted { identities, next } = &self.caller
-            && response == HealthResponse::Other(401)
-            && !path.starts_with("/api")
+            && rejects_identity(&response, path)
         {
             next.set((next.get() + 1) % (identities.len() + 1));
             self.client.take();
@@ -169,6 +163,13 @@ impl HealthProbe {
     }
 }
 
+/// Returns whether the probe of an adopted API server should try its next identity. A 401 for an API
+/// path does not count, because a server can allow anonymous health checks and reject all other
+/// requests.
+fn rejects_identity(response: &HealthResponse, path: &str) -> bool {
+    *response == HealthResponse::Other(401) && !path.starts_with("/api")
+}
+
 /// Puts a request to an API server beyond the reach of RBAC, authorization webhooks and flow
 /// control. Only the group `system:masters` is exempt from all three, whatever objects exist.
 ///
@@ -189,7 +190,9 @@ async fn send(request: RequestBuilder) -> HealthResponse {
     match request.send().await {
         Ok(response) => {
             let status = response.status().as_u16();
-            HealthResponse::parse(status, &crate::probes::body::beginning(response).await.unwrap_or_default())
+            // Without a readable body, the status alone decides.
+            let body = crate::probes::body::beginning(response).await.unwrap_or_default();
+            HealthResponse::parse(status, &body)
         }
         Err(error) if error.is_timeout() => HealthResponse::TimedOut,
         Err(error) if is_certificate_rejection(&error) => {

@@ -45,23 +45,23 @@ pub async fn monitor(
             registry.until_awake().await;
         }
 
-        let Some((resident, container_limit)) = resident_and_limit(&registry) else { continue };
-        // A limit can exceed the node's memory, because it reserves nothing.
-        let node_memory = read_size("/proc/meminfo", "MemTotal:");
-        let limit = node_memory.map_or(container_limit, |total| total.min(container_limit));
-        let is_node_smaller = limit < container_limit;
+        let Some(container_limit) = container_memory_limit() else { continue };
+        let Some(resident) = resident_bytes(&registry) else { continue };
+        let limit = Limit::within_node(container_limit);
 
-        if !pressure.is_high(resident, limit) {
+        // The live heap is part of the resident memory, so a small child needs no request for metrics.
+        if !pressure.is_high(resident, limit.bytes) {
             pressure = Pressure::default();
         } else if let Some(heap) = metrics().await.as_deref().and_then(Heap::parse) {
-            pressure.observe(heap, limit);
+            pressure.observe(heap, limit.bytes);
         }
 
-        let share = pressure.warning(limit);
-        registry.signal(|it| it.near_memory_limit = share.is_some() && !is_node_smaller);
+        let share = pressure.warning(limit.bytes);
+        registry.signal(|it| it.near_memory_limit = share.is_some() && !limit.is_node_memory);
         let report = |largest: Option<&str>| {
-            registry.problem(CHECK, share.map(|it| problem(it, limit, is_node_smaller, largest)));
+            registry.problem(CHECK, share.map(|percent| problem(percent, limit, largest)));
         };
+        // The warning does not wait for the scan below, which can be slow.
         report(largest.as_deref());
 
         let now = Instant::now();
@@ -74,29 +74,47 @@ pub async fn monitor(
     }
 }
 
-fn problem(percent: u64, limit: u64, is_node_smaller: bool, largest: Option<&str>) -> Problem {
-    let (bound, remedy) = if is_node_smaller {
+/// The most memory that the child can use.
+#[derive(Clone, Copy)]
+struct Limit {
+    bytes: u64,
+    /// Whether the node's memory is the bound, instead of the container's limit.
+    is_node_memory: bool,
+}
+
+impl Limit {
+    /// Caps a container's limit at the node's memory. A limit can exceed that, because it reserves
+    /// nothing.
+    fn within_node(container_limit: u64) -> Self {
+        match read_size("/proc/meminfo", "MemTotal:") {
+            Some(total) if total < container_limit => Self { bytes: total, is_node_memory: true },
+            _ => Self { bytes: container_limit, is_node_memory: false },
+        }
+    }
+}
+
+fn problem(percent: u64, limit: Limit, largest: Option<&str>) -> Problem {
+    let (bound, remedy) = if limit.is_node_memory {
         ("its node's memory", "move it to a node with more memory")
     } else {
         ("its memory limit", "raise its memory limit")
     };
     let largest = largest.map(|it| format!("; {it}")).unwrap_or_default();
-    let message = format!("its live heap takes about {percent}% of {bound} of {}Mi{largest}", limit >> 20);
+    let message =
+        format!("its live heap takes about {percent}% of {bound} of {}Mi{largest}", limit.bytes >> 20);
     Problem::new(Reason::MemoryNearLimit, message, remedy)
 }
 
-/// Returns the running child's anonymous memory and its limit, in bytes. Mapped files, such as etcd's
-/// database, do not count, because the kernel can reclaim them.
-fn resident_and_limit(registry: &StatusRegistry) -> Option<(u64, u64)> {
-    let limit = container_memory_limit()?;
+/// Returns the running child's anonymous memory, or `None` if no child is running. Mapped files, such
+/// as etcd's database, do not count, because the kernel can reclaim them.
+fn resident_bytes(registry: &StatusRegistry) -> Option<u64> {
     let document = registry.document();
     if document.state != State::Running {
         return None;
     }
 
     let pid = document.pid?;
-    let resident = read_size(&format!("/proc/{pid}/status"), "RssAnon:")?;
-    Some((resident, limit))
+    read_size(&format!("/proc/{pid}/status"), "RssAnon:")
 }
 
 /// Reads a line such as `MemTotal: 1024 kB`, and returns bytes.

@@ -77,15 +77,18 @@ struct SupervisorArguments {
 }
 
 impl SupervisorArguments {
-    /// Returns the validated configuration, and the child with all of its extra arguments.
+    /// Returns the validated configuration, and the child with all of its extra arguments. `will_run` is
+    /// false for the subcommand `check`.
     fn load(self, component: Component, will_run: bool) -> Result<(Arc<Config>, ChildBinary), ConfigError> {
         let mut words = self.child.into_iter();
+        // clap requires at least one word.
         let program = PathBuf::from(words.next().unwrap_or_default());
         let given: Vec<String> = words.collect();
 
         let mut config = load_config(component, &self.values, &given)?;
         let extra_arguments = [config.child_arguments(component), given].concat();
         if config.adopts(component, &extra_arguments) {
+            // All flags of an adopted API server count as its `extraArgs`, wherever they were given.
             Arc::make_mut(&mut config).api_server.extra_args.clone_from(&extra_arguments);
         } else if !will_run {
             // `run` rejects these arguments later, when it can report them on /statusz and in an Event.
@@ -102,17 +105,17 @@ pub fn supervisor_main<A: SupervisedComponent, C: ExtraCommand>(
 ) -> ExitCode {
     let check = |arguments: SupervisorArguments, will_run: bool| {
         let (config, child) = arguments.load(component, will_run)?;
-        let own = A::new(component, &config)?;
-        let settings = Settings::new(component, &config, &own.credentials(), own.files())?;
-        Ok((own, config, settings, child))
+        let supervisor = A::new(component, &config)?;
+        let settings = Settings::new(component, &config, &supervisor.credentials(), supervisor.files())?;
+        Ok((supervisor, config, settings, child))
     };
     process_main::<_, C, _, RuntimeError>(
         component,
         about,
         check,
-        async |(own, config, settings, child), signals| {
+        async |(supervisor, config, settings, child), signals| {
             // Unboxed, this future exceeds the compiler's limit for type layouts.
-            Box::pin(run_supervisor(own, config, settings, child, signals)).await
+            Box::pin(run_supervisor(supervisor, config, settings, child, signals)).await
         },
     )
 }
@@ -121,15 +124,17 @@ pub fn supervisor_main<A: SupervisedComponent, C: ExtraCommand>(
 pub fn service_main<A: Service, C: ExtraCommand>(component: Component, about: &'static str) -> ExitCode {
     let check = |values: ValueArguments, _will_run| {
         let config = load_config(component, &values, &[])?;
-        let own = A::new(&config)?;
-        let settings = Settings::new(component, &config, &own.credentials(), None)?;
-        Ok((own, settings, config))
+        let service = A::new(&config)?;
+        let settings = Settings::new(component, &config, &service.credentials(), None)?;
+        Ok((service, config, settings))
     };
     process_main::<_, C, _, RuntimeError>(
         component,
         about,
         check,
-        async |(own, settings, config), signals| Box::pin(run_service(own, config, settings, signals)).await,
+        async |(service, config, settings), signals| {
+            Box::pin(run_service(service, config, settings, signals)).await
+        },
     )
 }
 

@@ -24,7 +24,8 @@ pub(super) fn log(error: &dyn Error) {
     tracing::error!(error = error_chain(error), "fatal error");
 }
 
-/// Returns the exit code for a fatal error.
+/// Returns the exit code for a fatal error. A failed supervision has its own code, and every other
+/// error counts as invalid settings.
 pub(super) fn exit_code(error: &(dyn Error + 'static)) -> u8 {
     match error.downcast_ref() {
         Some(RuntimeError::Supervision { code, .. }) => *code,

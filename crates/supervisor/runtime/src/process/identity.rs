@@ -15,13 +15,23 @@ use crate::lifecycle::Configuration;
 pub(crate) struct Settings {
     pub(crate) component: Component,
     pub(crate) instance: String,
-    /// The URL of the certificate authority, and the location of its trust bundles.
-    pub(crate) authority: Option<(String, Location)>,
+    /// `None` if all credentials come from files.
+    pub(crate) authority: Option<AuthoritySettings>,
     pub(crate) files: Vec<FileInput>,
     pub(crate) replicas: Replicas,
 }
 
+/// Where a process finds the certificate authority.
+#[derive(Debug)]
+pub(crate) struct AuthoritySettings {
+    pub(crate) url: String,
+    /// The location of its trust bundles.
+    pub(crate) trust: Location,
+}
+
 impl Settings {
+    /// Validates the shared settings. `files` replaces `credentials.files` if the child's flags name
+    /// the credentials.
     pub(crate) fn new(
         component: Component,
         config: &Config,
@@ -50,6 +60,8 @@ fn other_replicas(component: Component, config: &Config, instance: &str) -> Resu
         return Ok(Replicas::Service { service: service.into(), own });
     }
 
+    // Without a list, the instance counts as alone. An adopted API server later sends the replicas that
+    // it discovers through this channel.
     if peer.replicas.is_empty() {
         return Ok(Replicas::Discovered(tokio::sync::watch::Sender::new(Some(Vec::new()))));
     }
@@ -60,14 +72,14 @@ fn other_replicas(component: Component, config: &Config, instance: &str) -> Resu
 
 /// Returns the URL of the certificate authority and the location of its trust bundles. Each of the
 /// two keys needs the other.
-fn certificate_authority(config: &Config) -> Result<Option<(String, Location)>, ConfigError> {
+fn certificate_authority(config: &Config) -> Result<Option<AuthoritySettings>, ConfigError> {
     if !config.has_authority() && config.state.trust.is_none() {
         return Ok(None);
     }
 
     let url = config.url_of(Component::CertificateAuthority)?;
     let trust = required(config.state.trust.clone(), "state.trust", "the location of the trust bundles")?;
-    Ok(Some((url, trust)))
+    Ok(Some(AuthoritySettings { url, trust }))
 }
 
 /// Returns `instance.name` or the hostname. It must be a DNS label, because it appears in

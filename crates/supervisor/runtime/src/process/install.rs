@@ -17,6 +17,8 @@ pub(super) fn install(component: Component, directory: &Path) -> Result<(), File
     Ok(())
 }
 
+/// Copies `/etc/hosts` into `directory`. If that file is unreadable, the copy is empty.
+///
 /// etcd's supervisor maintains entries in the hosts file, but only root can write the kubelet's
 /// file. The Pod therefore mounts this copy in its place.
 fn copy_hosts_file(directory: &Path) -> Result<(), FileError> {

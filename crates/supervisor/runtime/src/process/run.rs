@@ -36,7 +36,7 @@ use crate::lifecycle::child::ManagedChild;
 use crate::lifecycle::{Configuration, EXIT_CODE_CONFIG, RestartReason};
 use crate::process::component::{Service, SupervisedComponent};
 use crate::process::fatal;
-use crate::process::identity::{Settings, lifecycle};
+use crate::process::identity::{AuthoritySettings, Settings, lifecycle};
 use crate::replicas::restart::Restarter;
 use crate::replicas::restart::claim::ClaimLock;
 use crate::replicas::restart::lease::LeaseLock;
@@ -78,7 +78,7 @@ impl Process {
     ) -> Result<Self, RuntimeError> {
         config.logging.install()?;
         let registry = StatusRegistry::new(&instance, component, base_telemetry::VERSION);
-        // etcd's supervisor decides this from the member list.
+        // etcd's supervisor turns low power on by itself, depending on the member list.
         registry.set_low_power(config.low_power && component != Component::Etcd);
         registry.signal(|it| it.has_extra_arguments = !child.extra_arguments.is_empty());
         tracing::info!(%component, instance, version = base_telemetry::VERSION, "started");
@@ -97,10 +97,10 @@ impl Process {
         // The trust bundles are in a shared directory, or are mirrored from a ConfigMap.
         let management = Management::new(management_access(&config));
         let published = match &authority {
-            Some((_, Location::Path(directory))) => directory.clone(),
+            Some(AuthoritySettings { trust: Location::Path(directory), .. }) => directory.clone(),
             _ => root.join(PUBLISHED),
         };
-        let mirror = if let Some((url, Location::Object(name))) = &authority {
+        let mirror = if let Some(AuthoritySettings { url, trust: Location::Object(name) }) = &authority {
             let bundle = published.join(Authority::Internal.bundle());
             let client = AuthorityClient::new(url, &config.credentials.token_file, bundle);
             Some(TrustMirror::start(management.api()?, name, published.clone(), client, registry.clone()))
@@ -117,10 +117,11 @@ impl Process {
             config.credentials.ca_overlap.0,
             registry.clone(),
         );
-        let renewer = authority.map(|(url, _)| {
+        let renewer = authority.map(|AuthoritySettings { url, .. }| {
             let settings = renewer_config(&config, &instance, url, &published, &credentials, &files);
             CertificateRenewer::new(settings, registry.clone())
         });
+        // This process writes mirrored files itself, so it notices their changes without a watch.
         let unmirrored_renewer = if mirror.is_none() { renewer.as_ref() } else { None };
         let file_watch = watch_files(&files, unmirrored_renewer, registry.clone());
 
@@ -206,7 +207,7 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     let code = supervise(component, &mut process, name, configuration, &signals).await;
 
     let stop_requested = match &code {
-        Err(error) if process.context.events.is_enabled() && fatal::exit_code(error) == EXIT_CODE_CONFIG => {
+        Err(error) if should_linger(&process.context, error) => {
             linger_with_error(&process.context, error, &signals).await
         }
         _ => false,
@@ -215,12 +216,17 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     if stop_requested { Ok(0) } else { code }
 }
 
+/// Returns whether `error` is a configuration error in a Pod that can report Events.
+fn should_linger(context: &Context, error: &RuntimeError) -> bool {
+    context.events.is_enabled() && fatal::exit_code(error) == EXIT_CODE_CONFIG
+}
+
 /// Reports a configuration error as an Event and keeps serving it on /statusz, where operators
 /// check a stuck rollout. Returns `true` if a shutdown signal ended the wait.
 async fn linger_with_error(context: &Context, error: &RuntimeError, signals: &Signals) -> bool {
     let why = base_telemetry::error_chain(error);
     context.registry.enter(State::Stopped, &why);
-    // The exit is minutes away, and a rollback replaces it with a clean stop.
+    // Log now: the exit is minutes away, and logs no error if a rollback stops the Pod first.
     fatal::log(error);
 
     context.events.report_rejection(&why);
@@ -228,6 +234,7 @@ async fn linger_with_error(context: &Context, error: &RuntimeError, signals: &Si
     tokio::time::timeout(ERROR_LINGER, signals.stop_requested()).await.is_ok()
 }
 
+/// Runs the child, and renews its credentials meanwhile. Returns the exit code after a requested stop.
 async fn supervise<A: SupervisedComponent>(
     component: A,
     process: &mut Process,
@@ -360,6 +367,7 @@ pub(crate) async fn run_service<S: Service>(
     signals: Signals,
 ) -> Result<u8, RuntimeError> {
     let credentials = service.credentials();
+    // A service has no child, and thus no SIGTERM to delay.
     let mut process =
         Process::set_up(config, settings, credentials, ChildBinary::default(), Duration::ZERO).await?;
     if !process.bootstrap(&signals).await? {
@@ -376,20 +384,21 @@ pub(crate) async fn run_service<S: Service>(
         Loaded::for_service(&credentials, &process.context.paths, &registry).with_issued(process.issued());
     let serve = service.serve(process.context.clone(), stop);
 
-    let watch = async {
+    let forward_stop = async {
         let signal = signals.stop_requested().await;
         registry.enter(State::Draining, &format!("received {signal}"));
         cancel.cancel();
         std::future::pending::<()>().await;
     };
     // A service creates new clients for each pass, so it can ignore changes.
-    let discard = async { while receiver.recv().await.is_some() {} };
+    let discard_changes = async { while receiver.recv().await.is_some() {} };
 
+    // Only `serve` finishes. The other branches do background work until then.
     let served = tokio::select! {
         served = serve => served,
-        () = watch => Ok(()),
+        () = forward_stop => Ok(()),
         never = renew(process.renewer.as_ref(), &mut process.files, changes) => match never {},
-        () = discard => Ok(()),
+        () = discard_changes => Ok(()),
         () = in_use.follow() => Ok(()),
     };
 

@@ -95,6 +95,7 @@ pub struct FenceCheck {
     registry: StatusRegistry,
 }
 
+/// Where a fence is stored.
 #[derive(Debug)]
 enum Place {
     /// Only a restore fences a control plane on one machine.
@@ -108,6 +109,8 @@ enum Place {
 impl FenceCheck {
     /// Fails if the record is a ConfigMap, and the instance has no access to a management cluster.
     pub fn new(context: &Context, record: &Location) -> Result<Self, RuntimeError> {
+        // Only a ConfigMap needs a marker, which spares the management API. A file is checked at every
+        // start.
         let (place, marker) = match record {
             Location::Path(record) => (Place::File(fence_file(record)), None),
             Location::Object(name) => (
@@ -120,7 +123,8 @@ impl FenceCheck {
 
     /// Waits until this instance has seen that the control plane is not fenced.
     pub async fn until_open(&self) {
-        // The gate would report a wait before every start of the child.
+        // Skip the gate if there is no file, because the gate would report a wait before every start
+        // of the child.
         if matches!(&self.place, Place::File(path) if !path.exists()) {
             return;
         }

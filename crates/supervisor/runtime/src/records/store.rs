@@ -104,6 +104,12 @@ pub enum Update {
     Conflict,
 }
 
+impl Update {
+    fn of_creation(creation: Creation) -> Self {
+        if creation == Creation::Created { Self::Written } else { Self::Conflict }
+    }
+}
+
 /// The location of one record of type `R`.
 #[derive(Debug, Clone)]
 pub struct Store<R> {
@@ -194,15 +200,14 @@ impl<R: Record> Store<R> {
                 map.data.get_or_insert_default().insert(R::KEY.to_owned(), text);
                 let written = if exists {
                     // The object carries the resourceVersion that was read.
-                    replace(api, &map).await.map(|_| true)
+                    replace(api, &map).await.map(|_| Update::Written)
                 } else {
-                    create_only(api, creator, &map).await.map(|creation| creation == Creation::Created)
+                    create_only(api, creator, &map).await.map(Update::of_creation)
                 };
 
                 match written {
-                    Ok(true) => Ok(Update::Written),
-                    Err(error) if !error.is_conflict() => Err(Self::api_error(error)),
-                    Ok(false) | Err(_) => Ok(Update::Conflict),
+                    Err(error) if error.is_conflict() => Ok(Update::Conflict),
+                    other => other.map_err(Self::api_error),
                 }
             }
         }

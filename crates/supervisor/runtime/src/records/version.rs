@@ -46,11 +46,17 @@ impl VersionRecord {
     /// Raises the record to at least `version`. Returns `false` if a concurrent writer prevented
     /// that, in which case the caller retries.
     pub async fn raise(&self, version: Release) -> Result<bool, StoreError> {
-        self.set_with(|stored| (stored < Some(version)).then_some(version)).await
+        let next = |stored: Option<Release>| match stored {
+            Some(old) if old >= version => None,
+            Some(_) | None => Some(version),
+        };
+        self.set_with(next).await
     }
 
-    /// Like [`Self::raise`], for a version that depends on the stored one. The patch version may fall. A
-    /// lower minor version is ignored.
+    /// Stores the version that `next` derives from the stored one, unless `next` returns `None`.
+    /// The patch version may fall, as after a rollback, but a lower minor version is ignored.
+    /// Returns `false` if a concurrent writer prevented the write, in which case the caller
+    /// retries.
     pub async fn set_with(
         &self,
         next: impl Fn(Option<Release>) -> Option<Release>,

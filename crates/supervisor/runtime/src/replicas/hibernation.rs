@@ -35,7 +35,7 @@ pub enum Activity {
     Busy(String),
 }
 
-/// One response per supervisor, or `None` if there was none.
+/// The address of each supervisor, with its status or `None` if it did not respond.
 type Responses = Vec<(SocketAddr, Option<StatusDocument>)>;
 
 impl Activity {
@@ -64,11 +64,14 @@ fn is_idle(document: &StatusDocument) -> bool {
 /// An instance's view of the API servers' supervisors.
 #[derive(Debug)]
 pub struct Hibernation {
+    /// The names of the API servers' supervisors. Empty if hibernation is off.
     supervisors: Vec<ReplicaService>,
     client: HealthClient,
     registry: StatusRegistry,
     addresses: RefCell<Vec<SocketAddr>>,
+    /// When `addresses` were looked up. `None` makes the next request look them up again.
     resolved_at: Cell<Option<Instant>>,
+    /// Whether this instance has ever been in the state `Running`.
     has_run: Cell<bool>,
 }
 
@@ -98,8 +101,8 @@ impl Hibernation {
 
     /// Resolves with a reason once this instance should sleep.
     ///
-    /// It keeps the control plane awake while `has_work`, and until it has run once. A rollout
-    /// therefore still proves that a new Pod works.
+    /// It keeps the control plane awake while `has_work`, and until this instance has run once. A
+    /// rollout therefore still proves that a new Pod works. Without hibernation, it never resolves.
     pub async fn until_sleep(&self, has_work: impl Fn() -> bool) -> String {
         if self.supervisors.is_empty() {
             return pending().await;
@@ -130,7 +133,8 @@ impl Hibernation {
             }
 
             let serves = documents(&responses).any(StatusDocument::is_serving);
-            // An API server that only renews its freeze stays idle.
+            // An API server that is awake only to renew its freeze still reports `idle`, and the
+            // other components can sleep on.
             let is_used = documents(&responses).any(|it| !it.signals.idle);
             if serves
                 && is_used
@@ -141,7 +145,8 @@ impl Hibernation {
         }
     }
 
-    /// Saves the polls while all API servers sleep. Returns when that may have changed.
+    /// If all API servers sleep, waits in a long poll of each, which saves the regular polls.
+    /// Returns when any long poll ends, or once `has_work`.
     async fn wait_while_asleep(&self, responses: &Responses, has_work: impl Fn() -> bool) {
         let all_sleep =
             have_all_responded(responses) && documents(responses).all(|it| it.state == State::Asleep);
@@ -183,7 +188,8 @@ impl Hibernation {
         responses
     }
 
-    /// Keeps the known addresses if a lookup fails, so that a DNS outage cannot prevent a wake.
+    /// Looks up the supervisors' addresses. Keeps the known ones if a lookup fails, so that a DNS
+    /// outage cannot prevent a wake.
     async fn resolve(&self) {
         let mut addresses = Vec::new();
         for name in &self.supervisors {
@@ -195,7 +201,8 @@ impl Hibernation {
     }
 }
 
-/// Counts as a client of every API server, because one of them may be unable to start.
+/// Wakes the API servers, or keeps them awake, by connecting like a client. It connects to all of
+/// them, because one may be unable to start.
 async fn wake(responses: &Responses) {
     for (supervisor, document) in responses {
         let Some(port) = document.as_ref().and_then(|it| it.signals.wake_port) else { continue };

@@ -45,9 +45,11 @@ impl PauseOrder {
         })
     }
 
-    /// Returns when this component may stop. Outside a pause, that takes one request. The result says
-    /// whether the release is paused, and the components that stop first have exited.
+    /// Waits until this component may stop. Outside a pause, that takes one request. Returns `true`
+    /// only if the release is paused and the components that stop first have exited. After a
+    /// timeout or a resume, it returns `false`.
     pub async fn wait(self, api: &ManagementApi, config: &Config, progress: &dyn Progress) -> bool {
+        // Only a release can be paused. Its name follows from the ConfigMap of the cluster record.
         let record = config.state.cluster_record.as_ref().and_then(Location::object);
         let Some(release) = record.as_deref().and_then(ReleaseObjects::of_cluster_record) else {
             return false;
@@ -60,6 +62,7 @@ impl PauseOrder {
             Err(error) if error.is_forbidden() || error.is_unauthorized() => Some(false),
             Err(_) => None,
         };
+        // A failed request also blocks, because the Pods may still run.
         let blocker = async || match Box::pin(list::<Pod>(api, &selector)).await {
             Ok(pods) => pods.into_iter().find(|pod| !pod.is_finished()).and_then(|pod| pod.metadata.name),
             Err(error) => Some(error.summary()),
@@ -92,7 +95,8 @@ fn has_paused_label(workload: &ObjectMeta) -> bool {
     workload.labels.as_ref().is_some_and(|it| it.contains_key(labels::PAUSED))
 }
 
-/// Waits while the release is paused and there is a `blocker`. `is_paused` returns `None` if it cannot tell.
+/// Waits for up to `limit` while the release is paused and `blocker` names something to wait for.
+/// `is_paused` returns `None` if it cannot tell. The result is that of [`PauseOrder::wait`].
 async fn wait_in_pause(
     limit: Duration,
     is_paused: impl AsyncFn() -> Option<bool>,
@@ -108,6 +112,7 @@ async fn wait_in_pause(
             sleep(POLL_INTERVAL).await;
         }
     };
+    // Without an answer in time, stop as if there were no pause.
     if !timeout(DETECTION_TIMEOUT, detect).await.unwrap_or(false) {
         return false;
     }

@@ -101,7 +101,8 @@ impl RestartTracker {
         survived.then_some(Outcome::Postponed)
     }
 
-    /// Returns the outcome after a timeout.
+    /// Returns the outcome after a timeout. Unless the old child still runs, the restart counts as
+    /// done, because any later child loads the new files.
     fn after_timeout(&self, document: &StatusDocument) -> Outcome {
         match self.before {
             Some(pid) if document.pid == Some(pid) => Outcome::Postponed,
@@ -153,6 +154,7 @@ impl<S: Supervised> Restarter<'_, S> {
                     Some(PendingRestart::by_resize(&self.memory))
                 }
             };
+            // Not every change needs a restart.
             let Some(mut pending) = pending else { continue };
 
             let mut monitor = PeerMonitor::new(self.replicas.clone(), self.health.clone());
@@ -174,7 +176,8 @@ impl<S: Supervised> Restarter<'_, S> {
                     pending.add(&further);
                 }
 
-                // `is_loaded` comes last, because the child can hibernate during the other check.
+                // `is_loaded` comes last, because the child can hibernate while `allowed` runs. A
+                // stopped child needs no restart.
                 if self.allowed(&pending, &mut monitor).await.is_err() || self.is_loaded(&pending) {
                     // The replica that this one waits for may need the lock to become ready.
                     release(guard).await;
@@ -197,6 +200,7 @@ impl<S: Supervised> Restarter<'_, S> {
         }
     }
 
+    /// Waits for the outcome of a requested restart, for up to [`RESTART_TIMEOUT`].
     async fn outcome(&self, tracker: &mut RestartTracker) -> Outcome {
         let known = async {
             loop {
@@ -217,6 +221,8 @@ impl<S: Supervised> Restarter<'_, S> {
         tracker.after_timeout(&self.registry.document())
     }
 
+    /// Returns whether the restart is no longer needed: the child has the changes, or no child
+    /// runs.
     fn is_loaded(&self, pending: &PendingRestart) -> bool {
         pending.is_loaded(&self.registry.document(), &self.paths)
     }
@@ -242,6 +248,8 @@ impl<S: Supervised> Restarter<'_, S> {
         }
     }
 
+    /// Checks once whether the restart may proceed, with the current state of this and the other
+    /// replicas.
     async fn allowed(&self, pending: &PendingRestart, monitor: &mut PeerMonitor) -> Result<(), Delay> {
         if self.is_overdue.get() {
             return Ok(());
@@ -258,6 +266,7 @@ impl<S: Supervised> Restarter<'_, S> {
             Component::KubeControllerManager | Component::KubeScheduler | Component::CloudControllerManager
         );
         let others = match monitor.poll(&expected).await {
+            // After this long, a controller restarts as if it were the only replica.
             PeerState::NoneReady if is_controller && pending.since.elapsed() >= MAX_CONTROLLER_WAIT => {
                 PeerState::None
             }

@@ -43,6 +43,7 @@ pub(super) enum ClusterMistake {
 
 /// Rejects the mistakes in a Cluster's spec that Cluster API accepts.
 pub(super) fn check_cluster(name: &str, spec: &Value, address: &HostPort) -> Result<(), ClusterMistake> {
+    // Cluster API copies the control plane's endpoint here, once. Until then, the field is null.
     let copied = &spec["controlPlaneEndpoint"];
     let name = name.to_owned();
     if spec["controlPlaneRef"] != json!({ "apiGroup": GROUP, "kind": KIND, "name": name }) {

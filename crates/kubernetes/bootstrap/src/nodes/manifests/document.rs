@@ -47,10 +47,10 @@ pub(super) struct Definition {
     /// Has no meaning for a cluster-scoped kind.
     pub(super) namespace: String,
     pub(super) name: String,
-    /// The key in the record. If a new version computed it differently, an upgrade would apply all
-    /// objects again, and overwrite the tenant's edits.
+    /// The key in the record of applied definitions. If a new version computed it differently, an
+    /// upgrade would apply all objects again, and overwrite the tenant's edits.
     pub(super) hash: String,
-    /// The object without its namespace. It is emptied when no request needs it.
+    /// The object without its namespace. It is emptied to save memory while no request needs it.
     pub(super) body: String,
 }
 
@@ -71,6 +71,7 @@ pub(super) fn split(mut rest: &str) -> impl Iterator<Item = (usize, &str)> {
 
 /// Returns the offsets at which the first document ends and the second starts.
 fn first_document(text: &str) -> (usize, usize) {
+    // JSON objects can follow each other without a separator.
     let mut json = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
     if matches!(json.next(), Some(Ok(_))) {
         let rest = text[json.byte_offset()..].trim_start();
@@ -79,6 +80,7 @@ fn first_document(text: &str) -> (usize, usize) {
         }
     }
 
+    // YAML documents are separated by `---`. The rest of that line belongs to the next document.
     let mut end = 0;
     for line in text.split_inclusive('\n') {
         match line.strip_prefix("---") {
@@ -118,7 +120,8 @@ pub(super) fn parse(text: &str, origin: &Origin, line: usize) -> Result<Vec<Defi
     Ok(definitions)
 }
 
-/// Takes the items out of a list. Their API version and kind default to those that the list implies.
+/// Takes the items out of a list, or returns `None` if the node is no list. Their API version and
+/// kind default to those that the list implies.
 fn take_items(list: &mut Node) -> Option<Vec<Node>> {
     let api_version = list.text(&["apiVersion"]);
     let kind = list.text(&["kind"]);
@@ -135,6 +138,8 @@ fn take_items(list: &mut Node) -> Option<Vec<Node>> {
     Some(items)
 }
 
+/// Returns the definition of one object. Its hash covers `own_text`, the source of its document. A
+/// list item has no such text, so its parsed form is hashed.
 fn define(
     mut node: Node,
     own_text: Option<&str>,
@@ -199,6 +204,7 @@ pub(super) fn combine(definitions: &[&Definition]) -> Result<String, DocumentErr
 impl Definition {
     /// Returns what is the same for all definitions of an object.
     pub(super) fn identity(&self, is_namespaced: bool) -> [&str; 4] {
+        // For the core group, this is `v1`, which is its only version.
         let group = self.api_version.split('/').next().unwrap_or_default();
         [group, &self.kind, if is_namespaced { &self.namespace } else { "default" }, &self.name]
     }

@@ -55,7 +55,8 @@ pub(super) struct Catalog {
     pub(super) definitions: Vec<Definition>,
     /// Why some definitions may be missing.
     pub(super) problems: Vec<String>,
-    /// What the catalog was made from. `None` if another attempt could have another result.
+    /// The files and the API's address that the catalog was made from. `None` makes the next round
+    /// load the files again.
     pub(super) inputs: Option<(Listing, Option<HostPort>)>,
 }
 
@@ -68,10 +69,11 @@ impl Catalog {
             inputs: Some((listing.clone(), address.cloned())),
         };
 
-        for file in listing.iter().flatten().flatten() {
+        let readable_sources = listing.iter().flatten();
+        for file in readable_sources.flatten() {
             if let Err(error) = catalog.add(file, address) {
                 catalog.problems.push(format!("manifest {}: {error}", file.origin.file));
-                // An error of the operating system may not recur.
+                // An error of the operating system may not recur, so the next round must try again.
                 if error.raw_os_error().is_some() {
                     catalog.inputs = None;
                 }
@@ -80,6 +82,8 @@ impl Catalog {
         catalog
     }
 
+    /// Adds the definitions of a file. An invalid document only adds a problem. Fails if the file
+    /// is unreadable or exceeds a limit.
     fn add(&mut self, File { origin, path, .. }: &File, address: Option<&HostPort>) -> io::Result<()> {
         let size = |list: &[Definition]| list.iter().map(|it| it.body.len()).sum::<usize>();
         let mut bytes = size(&self.definitions);
@@ -167,6 +171,7 @@ fn decode(file: impl Read) -> io::Result<String> {
         io::Error::other(format!("the gzip data is damaged ({error}); compress the file again"))
     })?;
 
+    // Any byte that is left is beyond the limit.
     if reader.read(&mut [0])? > 0 {
         return Err(io::Error::other(format!("the file has more than {MAX_FILE_MIB} MiB of text; split it")));
     }
@@ -174,13 +179,14 @@ fn decode(file: impl Read) -> io::Result<String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         char::decode_utf16(content.as_chunks().0.iter().copied().map(unit)).map(Result::ok).collect()
     };
+    // A byte order mark identifies UTF-16.
     let text = match content.first_chunk() {
         Some([0xff, 0xfe]) => utf16(u16::from_le_bytes),
         Some([0xfe, 0xff]) => utf16(u16::from_be_bytes),
         _ => String::from_utf8(content).ok(),
     };
 
-    // A tar archive of text files is valid UTF-8.
+    // A tar archive of text files is valid UTF-8, but has NUL bytes.
     text.filter(|it: &String| !it.contains('\0')).ok_or_else(|| {
         io::Error::other("the file is not text; provide YAML or JSON, plain or with gzip, and without tar")
     })

@@ -33,7 +33,8 @@ enum Defect {
     TooLarge,
 }
 
-/// A YAML value. It displays in flow style, in which its scalars and keys are stored.
+/// A YAML value. It displays as YAML in flow style (`{a: [1,],}`). Scalars and keys are stored as
+/// they are displayed, with their quotes.
 #[derive(Debug, Clone)]
 pub(super) enum Node {
     Scalar(String),
@@ -87,7 +88,9 @@ impl Node {
         }
     }
 
-    /// Adds the fields of `other`. Returns the path of the first value that this has replaced.
+    /// Adds the fields of `other`, whose values win unless they are null. Returns the path of the
+    /// first value that this has changed, such as `.spec.replicas`. The path of the node itself is
+    /// empty.
     pub(super) fn merge(&mut self, other: Self) -> Option<String> {
         match (self, other) {
             (Self::Map(fields), Self::Map(others)) => {
@@ -105,10 +108,11 @@ impl Node {
             }
             (_, other) if other.is_null() => None,
             (this, other) => {
+                // A value that differs only in its quotes has not changed.
                 let content = |node: &Self| node.to_string().replace('"', "");
                 let differs = !this.is_null() && content(this) != content(&other);
                 *this = other;
-                differs.then(String::new)
+                if differs { Some(String::new()) } else { None }
             }
         }
     }
@@ -147,6 +151,7 @@ impl fmt::Display for Node {
 struct Reader<'a> {
     events: Parser<'a, StrInput<'a>>,
     anchors: BTreeMap<usize, Node>,
+    /// The estimated memory of all nodes so far, including the copies in `anchors`.
     bytes: usize,
     /// The line of the last event or error.
     line: usize,
@@ -155,7 +160,11 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// Returns the next node, or `None` at the end of a collection.
     fn node(&mut self, depth: usize) -> Result<Option<Node>, Defect> {
-        self.reserve(if depth > MAX_DEPTH { MAX_TREE_BYTES } else { NODE_BYTES })?;
+        if depth > MAX_DEPTH {
+            return Err(Defect::TooLarge);
+        }
+        self.reserve(NODE_BYTES)?;
+
         let (event, span) = self.events.next().ok_or(Defect::Invalid)?.map_err(|error| {
             self.line = error.marker().line();
             Defect::Invalid
@@ -189,7 +198,8 @@ impl Reader<'_> {
         Ok(Some(node))
     }
 
-    /// The last value of a key wins. Unlike in the YAML specification, that can be a merged one.
+    /// Reads a map. The last value of a key wins. Unlike in the YAML specification, that can be a
+    /// value from a merge key.
     fn map(&mut self, depth: usize) -> Result<Node, Defect> {
         let mut fields = BTreeMap::new();
         let mut set = |(key, value): (String, Node)| {
@@ -205,6 +215,7 @@ impl Reader<'_> {
                 continue;
             }
 
+            // In a list of merged maps, the first one wins, so it is set last.
             let maps = if let Node::List(maps) = value { maps } else { vec![value] };
             for map in maps.into_iter().rev() {
                 let Node::Map(merged) = map else { return Err(Defect::Invalid) };
@@ -220,6 +231,7 @@ impl Reader<'_> {
     }
 }
 
+/// Returns a scalar in flow style, in a form that keeps its type.
 fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> String {
     // All numbers and booleans look like this, and none of it is syntax in flow style.
     let is_word = text.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-._".contains(&it))
@@ -263,6 +275,7 @@ fn unquoted(key: &str) -> &str {
     key.trim_matches('"')
 }
 
+/// Returns the index of `key`, or else the index at which to insert it.
 fn position(fields: &[(String, Node)], key: &str) -> Result<usize, usize> {
     fields.binary_search_by_key(&unquoted(key), |(key, _)| unquoted(key))
 }

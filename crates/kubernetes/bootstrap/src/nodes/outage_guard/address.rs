@@ -25,5 +25,6 @@ async fn responds(socket: SocketAddr, host: &str, identity: &TlsFiles) -> bool {
         return false;
     };
     let response = bounded::get(&client, "/version", &Projection::new(&["major"], 1024)).await;
+    // An error status also shows that an API server is reachable.
     matches!(response, Ok(_) | Err(kube::Error::Api(_)))
 }

@@ -12,10 +12,11 @@ use net::health::NodeOutage;
 /// An outage needs this many unresponsive nodes, and this share of the ready ones.
 const MIN_NODES: usize = 2;
 const MIN_PERCENT: usize = 60;
-/// Kubelets reconnect one by one. The guard covers the late ones for this long, if it has guarded them
-/// for as long. A zone that takes an API server with it silences the surviving nodes for up to 55 s
-/// (`docs/design/management-cluster.md#node-grace-period`), which must not delay the dead ones by
-/// another minute.
+/// How long the guard continues after an outage, because kubelets reconnect one by one. This
+/// applies only to nodes that were already guarded for as long. The loss of a zone with an API
+/// server can silence the surviving nodes for up to 55 s
+/// (`docs/design/management-cluster.md#node-grace-period`), and that must not keep the zone's dead
+/// nodes ready for another minute.
 const RECOVERY: Duration = Duration::from_secs(60);
 /// The address is broken after this many failed probes in a row. A load balancer needs a few seconds to
 /// drop a dead backend.
@@ -44,6 +45,14 @@ pub(super) struct Lease {
     pub(super) address_worked: bool,
 }
 
+/// A Node whose taint must be added or removed.
+pub(super) struct TaintChange {
+    pub(super) name: String,
+    /// Whether the Node must have the taint.
+    pub(super) is_tainted: bool,
+}
+
+/// A node's Lease, and what the polls have shown about it.
 #[derive(Debug)]
 struct Tracked {
     lease: Lease,
@@ -86,7 +95,8 @@ impl Planner {
     pub(super) fn observe(&mut self, leases: BTreeMap<String, Lease>, elapsed: Duration) {
         self.recovery_left = self.recovery_left.saturating_sub(elapsed);
         let mut before = std::mem::take(&mut self.nodes);
-        // A restart while the kubelets reconnect must not abandon the late ones.
+        // No Lease is known after a restart. A restart while the kubelets reconnect must not
+        // abandon the late ones.
         if before.is_empty() {
             self.recovery_left = RECOVERY;
         }
@@ -94,6 +104,7 @@ impl Planner {
         for (name, mut lease) in leases {
             let recorded = lease.guarded_for;
             let (unresponsive_for, since_renewal) = match before.remove(&name) {
+                // With `MIN_RENEWAL_INTERVAL`, a renewal is due as soon as the node is guarded.
                 None => (lease.age, MIN_RENEWAL_INTERVAL),
                 Some(old) if old.lease.renewed.abs_diff(lease.renewed) >= MIN_HEARTBEAT_MICROS => {
                     // After failed polls, the heartbeat can be much older than its observation.
@@ -127,7 +138,9 @@ impl Planner {
     }
 
     /// Whether to probe the API's address now. `since_probe` is the time since the last probe.
+    /// Without any heartbeat, the nodes count as cut off whatever a probe shows.
     pub(super) fn needs_probe(&self, since_probe: Duration) -> bool {
+        // Failed probes count only if the address has worked before.
         let needs_first_success = !self.address_worked && self.nodes.len() > MIN_NODES;
         self.has_heartbeats()
             && (self.is_outage || (needs_first_success && since_probe >= PROBE_RETRY_INTERVAL))
@@ -139,29 +152,29 @@ impl Planner {
         self.failed_probes = if succeeded { 0 } else { self.failed_probes.saturating_add(1) };
     }
 
-    /// Returns the Nodes whose taint must be added (true) or removed (false). A taint is added only
-    /// while new Pods have a better node to go to.
-    pub(super) fn taint_changes(&self, tainted: &BTreeSet<String>) -> Vec<(String, bool)> {
+    /// Returns the changes to the `tainted` Nodes. A taint is added only while new Pods have a
+    /// better node to go to.
+    pub(super) fn taint_changes(&self, tainted: &BTreeSet<String>) -> Vec<TaintChange> {
         let mut changes = Vec::new();
 
         for name in tainted {
             if !self.nodes.get(name).is_some_and(Tracked::is_unresponsive) {
-                changes.push((name.clone(), false));
+                changes.push(TaintChange { name: name.clone(), is_tainted: false });
             }
         }
 
         if self.has_heartbeats() {
             for (name, node) in &self.nodes {
                 if node.was_guarded() && !tainted.contains(name) {
-                    changes.push((name.clone(), true));
+                    changes.push(TaintChange { name: name.clone(), is_tainted: true });
                 }
             }
         }
         changes
     }
 
-    /// Returns the status and the Leases to renew now. `ready` names the Nodes that are ready, and
-    /// `limit` is the longest time for which one is guarded.
+    /// Returns the outage to report, if any, and the Leases to renew now, by node name. `ready`
+    /// names the Nodes that are ready, and `limit` is the longest time for which one is guarded.
     pub(super) fn plan(
         &mut self,
         ready: &BTreeSet<String>,
@@ -221,8 +234,10 @@ impl Planner {
         }
 
         // An outage that outlasts the guard is still reported. A few nodes that stay dead are not.
-        let persists = status.unreachable >= MIN_NODES && status.unreachable > all - lost;
-        ((status.guarded > 0 || persists).then_some(status), renewals)
+        let responsive = all - lost;
+        let persists = status.unreachable >= MIN_NODES && status.unreachable > responsive;
+        let outage = if status.guarded > 0 || persists { Some(status) } else { None };
+        (outage, renewals)
     }
 }
 

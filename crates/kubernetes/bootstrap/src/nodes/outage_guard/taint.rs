@@ -12,7 +12,8 @@ use crate::nodes::node::{GUARD_TAINT, NODES};
 /// Memory for the taints of one Node. It holds about 50.
 const MAX_TAINT_BYTES: usize = 64 * 1024;
 
-/// Adds or removes the taint. Returns false if the Node has changed meanwhile.
+/// Adds or removes the taint. Returns false if the Node has changed meanwhile, so that the caller
+/// must try again. A Node that is missing or left alone counts as done.
 pub(super) async fn set(client: &Client, name: &str, is_tainted: bool) -> Result<bool, RequestError> {
     let path = format!("{NODES}/{name}");
     let describe = |error| failed(&format!("change the taints of Node {name}"), error);

@@ -24,7 +24,8 @@ pub(super) fn requests<'a>(namespace: &'a Value, pod: &'a Value, minor: u32) -> 
 }
 
 /// Returns the command that applies the [`exemption`], or `None` unless both names are DNS names.
-/// Kubernetes validates them, but a tenant's `APIService` can respond in its place.
+/// An operator pastes the command into a shell. Kubernetes validates the names, but a tenant's
+/// `APIService` can respond in its place.
 pub(super) fn exemption_command(kind: &str, configuration: &str, webhook: &str) -> Option<String> {
     if !is_dns_name(configuration) || !is_dns_name(webhook) {
         return None;
@@ -48,8 +49,8 @@ fn exemption(webhook: &str) -> Value {
     json!({"webhooks": [{"name": webhook, "matchConditions": [condition]}]})
 }
 
-/// CEL is not evaluated: a match condition counts as an exemption if it mentions kube-system or
-/// konnectivity.
+/// Returns whether `request` fails while `webhook` is down. CEL is not evaluated: a match condition
+/// counts as an exemption if it mentions kube-system or konnectivity.
 pub(super) fn blocks(webhook: &Value, request: &Request<'_>) -> bool {
     let conditions = webhook["matchConditions"].to_string();
     let exempts_namespace = request.namespace_labels.is_some() && conditions.contains("kube-system");

@@ -47,8 +47,8 @@ pub(super) enum FailureKind {
     Unreachable,
 }
 
-/// Sends a dry run only if a fail-closed webhook selects it, because audit logs and policy engines
-/// see it.
+/// Returns the first webhook that the API server cannot call. Sends a dry run only if a fail-closed
+/// webhook selects it, because audit logs and policy engines see it.
 pub(super) async fn probe(client: &Client) -> kube::Result<Option<FailedCall>> {
     for step in steps_with_webhooks(client).await? {
         let object = (step.object)();
@@ -68,6 +68,8 @@ pub(super) async fn probe(client: &Client) -> kube::Result<Option<FailedCall>> {
     Ok(None)
 }
 
+/// Returns the steps that a fail-closed webhook selects. Without the namespace `default`, no dry
+/// run is possible, so there are none.
 async fn steps_with_webhooks(client: &Client) -> kube::Result<Vec<&'static Step>> {
     let fields = Projection::new(&["metadata.labels"], MAX_OBJECT_BYTES);
     let Some(namespace) = bounded::get(client, "/api/v1/namespaces/default", &fields).await? else {
@@ -86,7 +88,7 @@ async fn steps_with_webhooks(client: &Client) -> kube::Result<Vec<&'static Step>
     Ok(STEPS.iter().zip(has_webhook).filter_map(|(step, found)| found.then_some(step)).collect())
 }
 
-/// `error` is the API server's message after [`FAILED_CALL`].
+/// Classifies a failed call. `error` is the API server's message after [`FAILED_CALL`].
 async fn describe(client: &Client, step: &Step, error: &str) -> kube::Result<FailedCall> {
     let resource = step.resource;
     let (webhook, details) = error.split_once("\": ").unwrap_or((error, ""));
@@ -97,10 +99,12 @@ async fn describe(client: &Client, step: &Step, error: &str) -> kube::Result<Fai
 
     let message =
         one_line(&format!("webhook {webhook} blocks new {resource}, because it does not respond: {cause}"));
-    let has_service = !cause.ends_with("not found") && is_service(client, webhook).await?;
+    let is_service_missing = cause.ends_with("not found");
+    let has_service = !is_service_missing && is_service(client, webhook).await?;
     Ok(FailedCall { message, kind: if has_service { FailureKind::NoPod } else { FailureKind::Unreachable } })
 }
 
+/// Returns whether the webhook `name` is called through a Service, and not at a URL.
 async fn is_service(client: &Client, name: &str) -> kube::Result<bool> {
     let mut is_found = false;
     let mut inspect = |Webhook { entry, .. }: &Webhook<'_>| {

@@ -20,7 +20,8 @@ struct Permission {
     resource: &'static str,
 }
 
-/// One permission of each role on the way, because a role usually goes as a whole.
+/// One permission of each role that a Deployment needs. That is enough, because a role is usually
+/// emptied or unbound as a whole.
 const REQUIRED: [Permission; 4] = [
     Permission {
         user: CONTROLLER_MANAGER_USER,

@@ -33,7 +33,8 @@ enum DiscoveryError {
 pub(super) async fn run(etcd: EtcdQuorum, context: Context) {
     let Replicas::Discovered(found) = &context.replicas else { return };
 
-    // Otherwise every replica would take itself for the only one, and all would restart together.
+    // `None` means that the replicas are not known yet. With an empty list, every replica would take
+    // itself for the only one, and all would restart together.
     found.send_replace(None);
 
     let directory = etcd.key("supervisors/");
@@ -44,6 +45,8 @@ pub(super) async fn run(etcd: EtcdQuorum, context: Context) {
     }
 }
 
+/// Registers this supervisor under `directory` with a lease, and keeps publishing the URLs of the
+/// other supervisors to `found`. Returns only on an error.
 async fn follow(
     etcd: &EtcdQuorum,
     directory: &str,
@@ -71,6 +74,8 @@ async fn follow(
     }
 }
 
+/// Returns the address at which other supervisors reach this one: a configured IP, or else the IP
+/// of the hostname.
 async fn own_address(Context { config, instance, .. }: &Context) -> Option<SocketAddr> {
     let health = config.health_address();
     let configured =

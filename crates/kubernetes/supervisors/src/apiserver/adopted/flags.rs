@@ -98,7 +98,7 @@ impl Flags {
         items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
     }
 
-    /// The default is one minute, as for `--request-timeout`.
+    /// Parses a duration. A missing flag counts as one minute, the default of `--request-timeout`.
     fn duration(&self, name: &str) -> Result<Duration, ConfigError> {
         let text = self.value(name).unwrap_or("1m");
         if text == "0" {
@@ -142,8 +142,10 @@ impl OwnFlags {
 
         let address = parse("--bind-address", flags.value("bind-address").unwrap_or("0.0.0.0"))?;
         let port = parse("--secure-port", flags.value("secure-port").unwrap_or("6443"))?;
+        // An adopted API server always gets the restart delay of one that has other replicas.
+        let is_single = false;
         Ok(Self {
-            policy: policy(&config.api_server, drain_time, false),
+            policy: policy(&config.api_server, drain_time, is_single),
             etcd_prefix: supervisor_flags::etcd_prefix(&config.api_server.extra_args),
             listen_address: SocketAddr::new(address, port),
             flags,
@@ -213,7 +215,8 @@ fn credential_files(flags: &Flags, config: &Config) -> Result<Vec<FileInput>, Co
         .collect()
 }
 
-/// Fails if one of the credential's flags is missing.
+/// Returns the files of one credential, and what they must contain. Fails if one of its flags is
+/// missing.
 fn file_input(
     credential: &CredentialFlags,
     flags: &Flags,
@@ -230,6 +233,7 @@ fn file_input(
         Certificate(Profile::ApiserverFrontProxyClient) => {
             input.requirements.common_names = flags.list("requestheader-allowed-names");
         }
+        // The signing key comes first, followed by any number of verification keys.
         Keys(_) => {
             input.paths = vec![flags.path(SIGNING_KEY_FLAG)?];
             input.paths.extend(flags.list(VERIFICATION_KEYS_FLAG).into_iter().map(PathBuf::from));

@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep};
 
 use super::relay::read_head;
 
-/// A server picks an agent at random. If half of the agents fail, so does one dial in 256.
+/// The most attempts for one dial. A server picks an agent at random, so if half of the agents fail,
+/// one dial in 256 fails.
 const MAX_ATTEMPTS: usize = 8;
 /// The time without an answer after which another attempt starts. It exceeds a round trip between
 /// continents.
@@ -60,12 +61,19 @@ pub(super) async fn request<S: AsyncRead + AsyncWrite + Unpin>(
     })
 }
 
-/// Only the body tells a closed port from a missing route. The server closes the connection after it.
+/// Whether the body of a 502 response reports a closed port. The status is the same for a missing
+/// route. The server closes the connection after the body.
 async fn is_refusal(body: impl AsyncRead + Unpin) -> bool {
     let mut message = Vec::new();
     // After an error, the part that has arrived decides.
     drop(body.take(MAX_MESSAGE).read_to_end(&mut message).await);
     String::from_utf8_lossy(&message).contains("connection refused")
+}
+
+/// The result of one attempt of [`repeat`].
+struct Finished<T> {
+    is_first: bool,
+    outcome: Result<T, TunnelError>,
 }
 
 /// Calls `attempt` with 0, 1 and so on, until one attempt reaches the destination. Otherwise returns
@@ -91,7 +99,7 @@ pub(super) async fn repeat<T, F: Future<Output = Result<T, TunnelError>>>(
             }
             if running.len() <= permits.len() {
                 let outcome = attempt(started);
-                running.push(async move { (is_first, outcome.await) });
+                running.push(async move { Finished { is_first, outcome: outcome.await } });
                 started += 1;
             }
         }
@@ -103,11 +111,14 @@ pub(super) async fn repeat<T, F: Future<Output = Result<T, TunnelError>>>(
 
         tokio::select! {
             biased;
-            Some(finished) = running.next() => match finished {
+            Some(Finished { is_first, outcome }) = running.next() => match outcome {
+                // The destination itself has answered.
+                Ok(_) | Err(TunnelError::Refused) => return outcome,
                 // Another agent may have a route to the destination.
-                (true, Err(error @ TunnelError::Destination { .. })) => first_error = Some(error),
-                (true, outcome) | (false, outcome @ (Ok(_) | Err(TunnelError::Refused))) => return outcome,
-                (false, Err(_)) => {}
+                Err(error @ TunnelError::Destination { .. }) if is_first => first_error = Some(error),
+                Err(error) if is_first => return Err(error),
+                // Only the first attempt's error is reported.
+                Err(_) => {}
             },
             () = sleep(ATTEMPT_DELAY) => {}
         }

@@ -24,11 +24,13 @@ const FIRST_IDLE_TIME: Duration = Duration::from_secs(1);
 /// The idle time halves at this interval, so that a busy connection is retired in its longest pause.
 const HALVING_INTERVAL: Duration = Duration::from_millis(500);
 const MIN_IDLE_TIME: Duration = Duration::from_millis(10);
+/// Keeps the divisor from overflowing. [`MIN_IDLE_TIME`] is reached sooner.
+const MAX_HALVINGS: u128 = 16;
 const BUFFER_SIZE: usize = 8 * 1024;
 
 /// Returns the silence that counts as idle, `draining_for` into a drain.
 fn idle_time(draining_for: Duration) -> Duration {
-    let halvings = (draining_for.as_millis() / HALVING_INTERVAL.as_millis()).min(16) as u32;
+    let halvings = (draining_for.as_millis() / HALVING_INTERVAL.as_millis()).min(MAX_HALVINGS) as u32;
     (FIRST_IDLE_TIME / 2_u32.pow(halvings)).max(MIN_IDLE_TIME)
 }
 
@@ -60,7 +62,8 @@ pub(super) async fn relay(
             };
             if length == 0 {
                 // A request that arrived just before the shutdown still needs its response.
-                return if retired && responded.get().is_none() { pending().await } else { Ok(()) };
+                let awaits_response = retired && responded.get().is_none();
+                return if awaits_response { pending().await } else { Ok(()) };
             }
 
             responded.set(None);
@@ -75,6 +78,8 @@ pub(super) async fn relay(
     }
 }
 
+/// Resolves once `draining` has resolved, no request is open, and the tunnel has been silent for
+/// [`idle_time`].
 async fn until_idle(draining: impl Future<Output = ()>, responded: &Cell<Option<Instant>>) {
     draining.await;
     let began = Instant::now();

@@ -46,7 +46,9 @@ pub(super) struct Servers {
     last_activity: watch::Sender<Instant>,
     identity: TlsFiles,
     connector: RefCell<Option<CachedClient<TlsConnector>>>,
+    /// Counts the dials, so that the balancer spreads them over the servers.
     sequence: Cell<usize>,
+    /// The permits for [`MAX_PARALLEL_ATTEMPTS`].
     parallel: Semaphore,
 }
 
@@ -128,6 +130,7 @@ impl Servers {
         self.balancer.until_lost(server).await;
     }
 
+    /// Returns the TLS connector, which is cached until the certificate files change.
     async fn connector(&self) -> Result<TlsConnector, TlsError> {
         let make = async || {
             let configuration = client_configuration(&self.identity.authority, Some(&self.identity))?;
@@ -173,7 +176,7 @@ impl Backends for Probes {
         let resolved = resolve_all(self.supervisors.iter().map(|name| (name.clone(), servers(name)))).await?;
 
         let is_known = |server: &SocketAddr| resolved.replicas.iter().any(|(known, _)| known == server);
-        // No tunnel waits for a server to leave the set, so none is woken.
+        // Forgets servers that are gone. No tunnel waits for that, so `false` wakes none.
         self.draining.send_if_modified(|draining| {
             draining.retain(is_known);
             false
@@ -184,8 +187,9 @@ impl Backends for Probes {
     async fn until_needed(&self) {
         self.registry.until_awake().await;
         let mut activity = self.last_activity.subscribe();
-        // Without tunnels, nothing can fail over.
-        if self.draining.receiver_count() == 0 && activity.borrow().elapsed() >= ACTIVE_FOR {
+        // Without tunnels, nothing can fail over, so slow probes are enough.
+        let has_tunnels = self.draining.receiver_count() > 0;
+        if !has_tunnels && activity.borrow().elapsed() >= ACTIVE_FOR {
             tokio::select! {
                 () = base_wait::next_tick(SLOW_INTERVAL) => {}
                 _ = activity.changed() => {}
@@ -218,10 +222,13 @@ impl Backends for Probes {
     }
 }
 
+/// Returns whether a server may get new tunnels.
+///
 /// Readiness is ignored: a supervisor that was asked to stop is not ready, but its server must serve
 /// until another one has taken over.
 fn state(document: &StatusDocument) -> BackendState {
-    // Otherwise an upgrade to another version of the signals would close every tunnel.
+    // A supervisor with an unknown version of the signals is trusted. Otherwise an upgrade would
+    // close every tunnel.
     if !document.signals.are_known() && document.is_serving() {
         return BackendState::Serving;
     }

@@ -44,6 +44,7 @@ impl EtcdAccess {
             Some(proxy) => vec![format!("https://{}", proxy.address())],
             None => members.endpoints.clone(),
         };
+        // An empty prefix means that the whole etcd belongs to this control plane.
         let prefix =
             if is_external { format!("{}/", context.config.etcd.external.prefix()) } else { String::new() };
         let quorum = EtcdQuorum {

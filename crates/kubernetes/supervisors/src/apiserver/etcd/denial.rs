@@ -27,7 +27,8 @@ impl Denial {
         }
     }
 
-    /// `prefix` is the start of all keys that the supervisor uses. It is empty in an etcd of our own.
+    /// Returns what the operator should do. `prefix` is the start of all keys that the supervisor
+    /// uses. It is empty in an etcd of our own.
     pub(crate) fn remedy(&self, prefix: &str) -> String {
         match self {
             Self::Permission(_) if prefix.is_empty() => {

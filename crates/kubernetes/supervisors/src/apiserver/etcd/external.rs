@@ -67,7 +67,9 @@ impl<E: Into<EtcdError>> From<E> for Problem {
 #[derive(Debug)]
 pub(crate) struct ExternalEtcd {
     etcd: EtcdQuorum,
+    /// Whether other control planes may use the same etcd.
     is_shared: bool,
+    /// `None` if `state.clusterRecord` is not set. No prefix is claimed then.
     record: Option<Store<Claim>>,
     /// A copy of the final record, so that the container can restart while the management API is down.
     copy: Store<Claim>,
@@ -120,7 +122,7 @@ impl ExternalEtcd {
                 base_wait::next_tick(probe::INTERVAL).await;
                 if self.was_usable.get() {
                     let status = self.registry.document();
-                    // A supervisor that waits to start its child may be fenced.
+                    // A supervisor that waits to start its child may be fenced, so it only reads.
                     let may_write = status.pid.is_some() || status.state == State::Asleep;
                     self.registry.failure("externalEtcdProbe", Box::pin(self.probe(may_write)).await.err());
                 }
@@ -128,6 +130,8 @@ impl ExternalEtcd {
         }))
     }
 
+    /// Checks that etcd responds, that the prefix is still ours, and, if `may_write`, that it
+    /// accepts a write.
     async fn probe(&self, may_write: bool) -> Result<(), net::health::Problem> {
         let prefix = &self.etcd.prefix;
         let mut client = self.etcd.client().await.map_err(|it| probe::unavailable(&it, prefix))?.kv_client();
@@ -148,7 +152,8 @@ impl ExternalEtcd {
         self.etcd.prefix.trim_end_matches('/')
     }
 
-    /// Returns `None` after it has completed one step of the claim.
+    /// Checks etcd, and takes the next step toward owning the prefix. Returns the cluster once an API
+    /// server may start, or `None` if another call is needed.
     async fn advance(&self) -> Result<Option<EtcdCluster>, Problem> {
         let claim = self.read_claim().await?;
         if let Some(claim) = &claim {
@@ -182,10 +187,12 @@ impl ExternalEtcd {
             return Ok(None);
         };
 
+        // An unreadable file counts as keys that were not restored.
         let generations = std::fs::read(self.published.join(files::GENERATIONS)).unwrap_or_default();
         let is_restored = PublishedGenerations::parse(&generations).restored;
         match claim.next(self.prefix(), &content, is_restored)? {
             Step::WriteOwner => {
+                // Revision 0 writes the key only if it is missing. The next call reads who owns it.
                 client.txn(put_if_unchanged(&self.etcd.key(OWNER), 0, &claim.external_owner, None)).await?;
             }
             Step::RecordPrefix => {
@@ -203,7 +210,8 @@ impl ExternalEtcd {
         Ok(None)
     }
 
-    /// Prefers the local copy, which does not need the management API.
+    /// Returns the claim, or `None` if none is recorded. Prefers the local copy, which does not need
+    /// the management API.
     async fn read_claim(&self) -> Result<Option<Claim>, Problem> {
         if let Ok(Some(copy)) = self.copy.read().await {
             return Ok(Some(copy));
@@ -212,7 +220,9 @@ impl ExternalEtcd {
         Ok(record.read().await?)
     }
 
-    /// Passes without a status, because a member may be down, or may show its status only to root.
+    /// Checks that the member at `endpoint` is recent enough, and belongs to the `cluster` that has
+    /// responded at the endpoint `first`. A member without a status passes, because it may be down,
+    /// or may show its status only to root.
     async fn check_member(&self, endpoint: &str, first: &str, cluster: EtcdCluster) -> Result<(), Problem> {
         let status =
             async { etcd_client(&[endpoint.to_owned()], &self.etcd.files).await.ok()?.status().await.ok() };
@@ -233,6 +243,7 @@ impl ExternalEtcd {
         Ok(())
     }
 
+    /// Checks the permission to write, and returns what the prefix holds.
     async fn content(&self, client: &mut Client, is_kine: bool) -> Result<Content, EtcdError> {
         // Unlike a put, this proves the write permission even while etcd is out of space.
         // kine deletes only in a transaction of this form.

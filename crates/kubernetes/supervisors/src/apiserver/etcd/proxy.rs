@@ -29,6 +29,9 @@ pub(crate) const DISCONNECT_AFTER: DisconnectAfter = DisconnectAfter {
     terminating: Some(ETCD_DRAIN_TIME),
 };
 
+/// Only the control plane's own etcd has a proxy, and its keys need no prefix.
+const NO_PREFIX: &str = "";
+
 /// The addresses of etcd.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EtcdMembers {
@@ -101,7 +104,7 @@ impl MemberBackends {
             return;
         }
         if let Some(denied) = error.denial() {
-            self.registry.failure(denial::CHECK, Some(denied.problem("")));
+            self.registry.failure(denial::CHECK, Some(denied.problem(NO_PREFIX)));
         }
     }
 }
@@ -148,7 +151,7 @@ impl Backends for MemberBackends {
 
         let member = &mut cached.client;
         let began = Instant::now();
-        let state = match linearizable_read(&mut member.client, "").await {
+        let state = match linearizable_read(&mut member.client, NO_PREFIX).await {
             Ok(header) => {
                 self.record_success(header.cluster);
                 if member.leads(header.term).await { BackendState::Leader } else { BackendState::Serving }
@@ -171,8 +174,15 @@ impl Backends for MemberBackends {
 #[derive(Clone)]
 struct Member {
     client: etcd_client::Client,
-    /// The last term in which the member knew the leader, and whether it was that leader.
-    leadership: Option<(u64, bool)>,
+    /// `None` until the member has named a leader, and after a failed read.
+    leadership: Option<Leadership>,
+}
+
+/// Whether a member was the leader in one Raft term.
+#[derive(Clone, Copy)]
+struct Leadership {
+    term: u64,
+    leads: bool,
 }
 
 impl Member {
@@ -185,20 +195,23 @@ impl Member {
     /// The leader is preferred because a follower forwards writes. If the leader has just died,
     /// such a write hangs for etcd's timeout of 7 s. A direct connection breaks at once instead.
     async fn leads(&mut self, term: u64) -> bool {
-        if let Some((of_term, leads)) = self.leadership
-            && of_term == term
+        if let Some(known) = self.leadership
+            && known.term == term
         {
-            return leads;
+            return known.leads;
         }
 
+        // Without a status, the member counts as a follower, and the next probe asks again.
         let Ok(status) = self.client.status().await else { return false };
         let Some(header) = status.header() else { return false };
         let leads = header.member_id() == status.leader();
 
-        // etcd fills in the header first, with the term of the last applied entry. The leader can
-        // belong to a later term but never to an earlier one, and a later term causes a new
-        // request. The status's own `raft_term` has the opposite order.
-        self.leadership = (status.leader() != 0).then(|| (header.raft_term(), leads));
+        // The answer is cached under the header's term, which etcd reads before the leader. If an
+        // election falls in between, that term is outdated, and the next call asks again. etcd reads
+        // the status's own `raft_term` after the leader, so it could cache an old leader for a new term.
+        let knows_leader = status.leader() != 0;
+        self.leadership =
+            if knows_leader { Some(Leadership { term: header.raft_term(), leads }) } else { None };
         leads
     }
 }

@@ -112,7 +112,8 @@ pub(crate) struct EtcdQuorum {
 }
 
 impl EtcdQuorum {
-    /// Returns one of the supervisor's own keys. No resource uses it, because a custom group has a dot.
+    /// Returns one of the supervisor's own keys. It cannot collide with a custom resource, because
+    /// the name of a custom API group has a dot.
     pub(crate) fn key(&self, name: &str) -> String {
         format!("{}pilothouse/{name}", self.prefix)
     }
@@ -126,19 +127,22 @@ impl EtcdQuorum {
         }
     }
 
-    /// Returns the endpoints for a new client, which would otherwise also use members that are down.
+    /// Returns the only endpoint, or else the first that responds. A client with all endpoints would
+    /// also use members that are down.
     pub(crate) async fn working_endpoints(&self) -> Result<Vec<String>, EtcdError> {
         if self.endpoints.len() == 1 {
             return Ok(self.endpoints.clone());
         }
-        Ok(vec![self.first_response().await?.0])
+        let (endpoint, _cluster) = self.first_response().await?;
+        Ok(vec![endpoint])
     }
 
     pub(crate) async fn client(&self) -> Result<etcd_client::Client, EtcdError> {
         Ok(etcd_client(&self.working_endpoints().await?, &self.files).await?)
     }
 
-    /// Names the largest resources. The scan reads all keys, so a shared etcd is left alone.
+    /// Names the largest resources for the memory warning. Returns `None` if a request fails, or if
+    /// etcd is external: the scan reads all keys, which may belong to other control planes.
     pub(crate) async fn largest_resources(&self) -> Option<String> {
         if !self.prefix.is_empty() {
             return None;

@@ -1,5 +1,10 @@
 //! The health decision for one kube-apiserver process (`docs/design/api-servers.md#health`). Times are
 //! measured from any fixed point. No I/O.
+//!
+//! A late or failed probe begins a *doubt*, which lasts until all checks pass again. The *trouble*
+//! is the longer period around one or more doubts, in which the child counts as slow. A doubt alone
+//! makes the child unready only if a *replacement*, another replica that serves better, was found.
+//! A *failure*, such as a closed port or a lost etcd, makes it unready in any case.
 
 mod checks;
 mod overload;
@@ -78,24 +83,31 @@ pub(crate) struct Decision {
 #[derive(Debug, Default)]
 pub(crate) struct ApiServerHealth {
     observed_at: Duration,
-    /// The latest probe, and when it was sent.
-    latest: Option<(Probe, Duration)>,
+    latest: Option<SentProbe>,
     is_probing: bool,
     /// When the first probe that has had no response was sent.
     waiting_since: Option<Duration>,
-    /// The earliest times of any probe, and of the two rare ones.
+    /// The earliest time at which a poll sends a probe.
     next_probe: Duration,
+    /// When [`Probe::Object`] is due.
     next_object: Duration,
     last_livez: Duration,
     checks: Checks,
     livez_failure: Option<String>,
     trouble: Option<Trouble>,
     is_busy: bool,
-    /// Whether a better replica was found, and when to look next.
+    /// Whether a better replica was found.
     has_replacement: bool,
+    /// When to look for a better replica again.
     next_search: Duration,
     overload: Overload,
     storage: Storage,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct SentProbe {
+    probe: Probe,
+    sent: Duration,
 }
 
 /// What /readyz says.
@@ -136,8 +148,8 @@ impl ApiServerHealth {
             }
             Observation::Response(response) => {
                 self.record(response, now);
-                // A doubt does not wait for the next poll, if the failed probe has used up the interval.
-                self.doubt(now).is_some() && self.latest.is_some_and(|(_, at)| now >= at + PROBE_INTERVAL)
+                // During a doubt, the next probe follows at once if this one took a whole interval.
+                self.doubt(now).is_some() && self.latest.is_some_and(|it| now >= it.sent + PROBE_INTERVAL)
             }
             Observation::Replica { found } => {
                 self.has_replacement = found;
@@ -157,7 +169,7 @@ impl ApiServerHealth {
     }
 
     fn pass_time(&mut self, now: Duration) {
-        // A longer pause of the supervisor says nothing about the child.
+        // The time is capped, because a pause of the supervisor says nothing about the child.
         let elapsed = now.saturating_sub(self.observed_at).min(2 * POLL_WAIT);
         self.observed_at = now;
 
@@ -168,11 +180,13 @@ impl ApiServerHealth {
         }
 
         let responds = self.waited(now) < STALL;
+        // A child that does not respond is overloaded if it is busy, and otherwise frozen.
         let is_slow = if responds { self.trouble.is_some_and(|it| it.child_is_slow) } else { self.is_busy };
         self.overload.pass_time(elapsed, is_slow && self.was_ready());
         self.storage.pass_time(elapsed, responds);
     }
 
+    /// Records a late or failed probe that was sent at `since`. An open doubt keeps its start.
     fn begin_doubt(&mut self, since: Duration, now: Duration) {
         let new =
             Trouble { since, last_seen: now, doubt_since: None, etcd_stalled: false, child_is_slow: false };
@@ -187,7 +201,7 @@ impl ApiServerHealth {
         if response == HealthResponse::TimedOut {
             return;
         }
-        let Some((probe, sent)) = self.latest else { return };
+        let Some(SentProbe { probe, sent }) = self.latest else { return };
         self.waiting_since = None;
 
         // At a request's timeout, kube-apiserver sometimes closes the connection instead of responding.
@@ -206,7 +220,7 @@ impl ApiServerHealth {
         }
 
         if self.checks == Checks::Pass && !was_ready {
-            // A start is no trouble, and fails checks of /livez too.
+            // The child has become ready. Its failures until now, also of /livez, were those of a start.
             self.trouble = None;
             self.livez_failure = None;
         }
@@ -233,8 +247,10 @@ impl ApiServerHealth {
     }
 
     fn record_object(&mut self, response: &HealthResponse) {
-        // A tenant can delete the object, and an adopted API server can deny the request.
-        self.storage.record_read(!matches!(response, HealthResponse::Other(500..)));
+        // Only a server error counts. A tenant can delete the object, and an adopted API server can
+        // deny the request.
+        let is_server_error = matches!(response, HealthResponse::Other(500..));
+        self.storage.record_read(!is_server_error);
 
         let Checks::EtcdFails { response: readyz, is_confirmed } = &mut self.checks else { return };
         *is_confirmed = true;
@@ -273,19 +289,19 @@ impl ApiServerHealth {
             && (now >= self.next_object || self.checks != Checks::Pass || self.storage.read_failed());
         let livez_interval = if self.has_lasting_trouble(now) { SPARE_INTERVAL } else { LIVEZ_INTERVAL };
 
-        let probe = match self.latest {
-            Some((Probe::Readyz, _)) if read_is_due => {
+        let probe = match self.latest_probe() {
+            Some(Probe::Readyz) if read_is_due => {
                 self.next_object = now + SPARE_INTERVAL;
                 Probe::Object
             }
-            Some((Probe::Readyz | Probe::Object, _)) if now >= self.last_livez + livez_interval => {
+            Some(Probe::Readyz | Probe::Object) if now >= self.last_livez + livez_interval => {
                 self.last_livez = now;
                 Probe::Livez
             }
             _ => Probe::Readyz,
         };
 
-        self.latest = Some((probe, now));
+        self.latest = Some(SentProbe { probe, sent: now });
         self.is_probing = true;
         self.waiting_since.get_or_insert(now);
         probe
@@ -297,7 +313,9 @@ impl ApiServerHealth {
 
         // A child with a failure is unready whatever the other replicas do.
         let replacement = if failure.is_some() { None } else { self.needed_replacement(now) };
-        self.has_replacement &= replacement.is_some();
+        if replacement.is_none() {
+            self.has_replacement = false;
+        }
 
         let why_unready = failure.or_else(|| self.reason_to_leave_service(now));
         let fault = self.fault(why_unready.is_none(), now);
@@ -374,20 +392,23 @@ impl ApiServerHealth {
         }
     }
 
-    /// If reads were already slow before they failed, their timeouts are weaker evidence.
+    /// Returns whether the doubt has lasted too long for an election. If reads were already slow
+    /// before they failed, their timeouts are weaker evidence, and the limit is longer.
     fn has_lost_etcd(&self, now: Duration) -> bool {
         let Some(since) = self.trouble.and_then(|it| it.doubt_since) else { return false };
         let timeout = if self.has_lasting_trouble(since) { 3 * ELECTION } else { ELECTION };
         now >= since + timeout
     }
 
+    /// Returns how well a child without a [`Self::failure`] serves.
     fn serving(&self, now: Duration) -> Serving {
         if self.storage.is_suspect() {
             return Serving::No;
         }
 
         match self.doubt(now) {
-            // A frozen child does no work, and one that has lost etcd fails /readyz after 2 s.
+            // This child is only slow: a frozen one would not be busy, and one that has lost etcd
+            // would have failed /readyz after 2 s.
             Some(_) if self.is_busy && self.waited(now) >= 2 * POLL_WAIT => Serving::Slowly,
             Some(_) if self.waited(now) >= STALL => Serving::No,
             Some(_) => Serving::InDoubt,
@@ -396,10 +417,12 @@ impl ApiServerHealth {
         }
     }
 
-    /// A wait for etcd does not count. A restart would not repair etcd, and all replicas would restart. The
-    /// same holds for a rejected certificate, with which only the open connections still work.
+    /// Returns why the child seems to need a restart.
+    ///
+    /// A wait for etcd does not count. A restart would not repair etcd, and all replicas would
+    /// restart. The same holds for a rejected certificate, with which only open connections still work.
     fn liveness_failure(&self, now: Duration) -> Option<String> {
-        let limit = if matches!(self.latest, Some((Probe::Object, _))) { STALL } else { POLL_WAIT };
+        let limit = if self.latest_probe() == Some(Probe::Object) { STALL } else { POLL_WAIT };
         if self.waited(now) >= limit {
             return Some("its probe is overdue".to_owned());
         }
@@ -425,6 +448,11 @@ impl ApiServerHealth {
         matches!(self.checks, Checks::Pass | Checks::EtcdFails { .. })
     }
 
+    fn latest_probe(&self) -> Option<Probe> {
+        self.latest.map(|it| it.probe)
+    }
+
+    /// Returns whether, at the time `at`, the trouble had outlasted an election in etcd.
     fn has_lasting_trouble(&self, at: Duration) -> bool {
         self.trouble.is_some_and(|it| at >= it.since + ELECTION)
     }

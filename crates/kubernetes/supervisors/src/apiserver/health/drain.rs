@@ -12,8 +12,10 @@ use crate::apiserver::etcd::read::EtcdQuorum;
 const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the reason once the drain is futile. With broken storage, a shutdown hook can wait for etcd
-/// while the stale watches stay open.
+/// Returns the reason once the drain is futile, but not before the shutdown `delay` has passed.
+///
+/// A child with broken storage gets only that delay. Its shutdown hooks can wait for etcd, and its
+/// stale watches would stay open meanwhile.
 pub(crate) async fn until_futile(delay: Duration, is_storage_broken: bool, etcd: &EtcdQuorum) -> String {
     if is_storage_broken {
         sleep(delay).await;
@@ -22,7 +24,8 @@ pub(crate) async fn until_futile(delay: Duration, is_storage_broken: bool, etcd:
     no_quorum(delay, async || responds(etcd).await).await
 }
 
-/// A denial passes. It does not show a lost quorum, and the child's own requests may still succeed.
+/// Reads from etcd once. A denial passes, because it does not show a lost quorum, and the child's own
+/// requests may still succeed.
 async fn responds(etcd: &EtcdQuorum) -> ProbeOutcome {
     match etcd.read().await {
         Err(error) if error.denial().is_some() => ProbeOutcome::Passed,

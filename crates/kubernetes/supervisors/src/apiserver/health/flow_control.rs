@@ -19,7 +19,10 @@ const CHECK: &str = "flowControl";
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval while requests wait.
 const BUSY_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the notice stays after the last throttling.
 const NOTICE_LASTS: Duration = Duration::from_mins(3);
+/// The prefix that every line has.
+const ALL_LINES: &str = "";
 
 /// Describes the client with the most requests, if one stands out.
 pub(crate) type MainClient = Rc<RefCell<Option<String>>>;
@@ -61,7 +64,8 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, m
         }
         registry.until_awake().await;
 
-        // One early sample finds the client behind an overload. More would add to it.
+        // When the child becomes slow, one extra scrape finds the client behind the overload. More
+        // scrapes would add to the load.
         let is_slow = status.signals.is_slow();
         let has_slowed = is_slow && !was_slow;
         was_slow = is_slow;
@@ -69,11 +73,12 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, m
             continue;
         }
 
-        // The margin keeps the check from just missing its tick.
+        // Due half a tick early, so that jitter cannot postpone the scrape by a whole tick.
         due = Instant::now() + IDLE_INTERVAL.saturating_sub(BUSY_INTERVAL / 2);
-        let Ok(table) = scrape(&levels_url, &front_proxy, &[""]).await else { continue };
+        let Ok(table) = scrape(&levels_url, &front_proxy, &[ALL_LINES]).await else { continue };
         let earlier = std::mem::replace(&mut levels, Levels::parse(&table));
         let throttled = levels.throttled_since(&earlier);
+        // Scrapes again at the next tick.
         if throttled.is_some() || levels.has_queue() {
             due = Instant::now();
         }
@@ -84,14 +89,15 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, m
         };
 
         let prefix = format!("{level},");
+        // After a failed scrape, the description names only the priority level.
         let rows = scrape(&requests_url, &front_proxy, &[prefix.as_str()]).await.unwrap_or_default();
         let client = describe(level, &rows);
 
         if throttled.is_some() {
             let is_new_notice = throttled_at.is_none();
             throttled_at = Some(Instant::now());
-            // The last rejections are counted after the client has gone. The notice then keeps its
-            // name.
+            // The last rejections are counted after the client has gone. Without rows, an existing
+            // notice is kept, because it still names the client.
             if is_new_notice || !rows.is_empty() {
                 registry.problem(CHECK, Some(notice(&client)));
             }

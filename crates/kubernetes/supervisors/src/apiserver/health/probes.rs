@@ -18,7 +18,7 @@ use crate::rejection::{self, rejected_probe};
 
 const CHECK: &str = "health";
 
-/// The I/O of the health decision. The table of faults replaces it with scripted responses.
+/// The I/O of the health decision. Tests replace it with scripted responses.
 pub(crate) trait Surroundings: 'static {
     async fn probe(&self, probe: Probe) -> HealthResponse;
     /// Returns whether another replica serves at least as well as `least`.
@@ -57,6 +57,7 @@ impl<S: Surroundings> Probes<S> {
         let mut decision = self.observe(Observation::Poll { is_busy: self.registry.signals().busy });
         let began = Instant::now();
         let mut readyz = None;
+        // The search for another replica. It is terminated while none runs.
         let mut search = pin!(Fuse::terminated());
 
         // The decision is also updated when the probe becomes late, not only at the end of the
@@ -97,6 +98,8 @@ impl<S: Surroundings> Probes<S> {
         self.health.borrow().cannot_read()
     }
 
+    /// Passes `seen` to the decision, publishes the result, and starts the restart or probe that it
+    /// asks for.
     fn observe(&self, seen: Observation) -> Decision {
         let decision = self.health.borrow_mut().observe(seen, self.began.elapsed());
 
@@ -119,7 +122,8 @@ impl<S: Surroundings> Probes<S> {
         decision
     }
 
-    /// The report has a grace period, because an adopted API server denies probes while it starts.
+    /// Reports a child that rejects the supervisor's probes. The registry delays the report, because
+    /// an adopted API server denies probes while it starts.
     fn report_rejection(&self) {
         let health = self.health.borrow();
         let problem = health.failed_response().and_then(|it| rejected_probe(Component::KubeApiserver, it));
@@ -130,7 +134,8 @@ impl<S: Surroundings> Probes<S> {
         self.open.borrow().is_some()
     }
 
-    /// Waits for the open probe, if there is one. Cancel-safe.
+    /// Waits for the open probe. Returns `None` if there is none, or if its task has failed.
+    /// Cancel-safe: the task stays in `open`, which is borrowed only during each poll.
     async fn response(&self) -> Option<(Probe, HealthResponse)> {
         let poll = |context: &mut std::task::Context<'_>| {
             OptionFuture::from(self.open.borrow_mut().as_mut()).poll_unpin(context)

@@ -13,7 +13,8 @@ use crate::apiserver::health::decision::Probe;
 use crate::apiserver::health::flow_control::MainClient;
 use crate::apiserver::health::probes::Surroundings;
 
-/// kube-apiserver maintains this ConfigMap. With two CA certificates, it needs more than one packet.
+/// The object of [`Probe::Object`], which kube-apiserver itself maintains. With two CA certificates,
+/// it needs more than one packet, so the read also finds a wrong MTU.
 const OBJECT_PATH: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
 
 /// The real [`Surroundings`].
@@ -67,6 +68,7 @@ impl Surroundings for Requests {
     }
 
     async fn find_replica(&self, least: Serving) -> bool {
+        // If the lookup fails, no replica is found.
         let urls = self.context.replicas.health_urls().await.unwrap_or_default();
         self.supervisors.any(urls, |it| it.serves(least)).await
     }

@@ -27,11 +27,13 @@ struct Reading {
     revision: i64,
     /// The key's version, which each compaction raises.
     version: i64,
+    /// The key's value. It and the version are zero before the first compaction.
     compacted: i64,
 }
 
 impl Reading {
-    /// Returns the revision to compact. `before` is one interval older.
+    /// Returns the revision to compact, or `None` if no compaction is due. `before` is one interval
+    /// older.
     fn due(self, before: Self) -> Option<i64> {
         let is_same_history = self.cluster == before.cluster && self.revision >= before.revision;
         // A compaction writes one revision itself, which must not cause the next one.
@@ -41,7 +43,8 @@ impl Reading {
     }
 }
 
-/// Returns `None` if an API server with these arguments does not compact.
+/// Returns the compaction interval of an API server with these arguments, or `None` if it is zero or
+/// cannot be parsed.
 fn interval(arguments: &[String]) -> Option<Duration> {
     let Some(given) = supervisor_flags::flag_value(arguments, "etcd-compaction-interval") else {
         return Some(DEFAULT_INTERVAL);
@@ -68,7 +71,8 @@ pub(super) fn start(etcd: EtcdQuorum, context: &Context) -> Option<AbortOnDropHa
         let mut before = None;
         loop {
             tokio::time::sleep(interval).await;
-            // Skipping the turn could skip every turn, if a client wakes the control plane as often.
+            // This waits instead of skipping the interval. Otherwise a client that wakes the control
+            // plane once per interval could prevent every compaction.
             while !may_compact(&registry.document()) {
                 registry.next_check(HIBERNATION_POLL_INTERVAL).await;
             }
@@ -81,8 +85,11 @@ pub(super) fn start(etcd: EtcdQuorum, context: &Context) -> Option<AbortOnDropHa
     })))
 }
 
-/// Returns the reading from before its own write. The next call therefore skips its turn, in which
-/// a running API server takes over.
+/// Compacts up to the revision of `before`, unless another process has compacted since. Without
+/// `before`, it only reads.
+///
+/// Returns the reading from before its own write. The next call therefore sees a changed key and
+/// does not compact, which lets a running API server take over.
 async fn compact_if_due(etcd: &EtcdQuorum, before: Option<Reading>) -> Result<Reading, EtcdError> {
     let mut client = etcd.client().await?;
     let response = client.get(KEY, None).await?;

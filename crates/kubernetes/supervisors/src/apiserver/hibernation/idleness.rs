@@ -14,6 +14,7 @@ const MAX_FREEZE: Duration = Duration::from_mins(30);
 
 #[derive(Debug)]
 pub(super) struct Idleness {
+    /// How long the API server must be unused to count as idle.
     after: Duration,
     last_busy: Duration,
     all_idle_since: Option<Duration>,

@@ -74,6 +74,7 @@ pub(crate) struct ConfigFiles {
     /// `None` until both files exist.
     written: RefCell<Option<EncryptionVersion>>,
     changes: RefCell<FileChanges>,
+    /// Whether the last refresh failed. It is then repeated even if no file has changed.
     has_failed: Cell<bool>,
 }
 
@@ -118,7 +119,7 @@ impl ConfigFiles {
         Ok(())
     }
 
-    /// Returns the version that was last written.
+    /// Returns the version that was last written. Before the first write, its hash is empty.
     pub(crate) fn version(&self) -> EncryptionVersion {
         self.written.borrow().clone().unwrap_or_default()
     }
@@ -158,6 +159,8 @@ impl ConfigFiles {
         Ok(authentication_configuration(&jwt, discovery))
     }
 
+    /// Returns the generation of the keys, and the `EncryptionConfiguration` with exactly those
+    /// keys.
     fn render_encryption(&self) -> Result<(u64, serde_json::Value), RenderError> {
         let mut generation = self.generation()?;
         loop {

@@ -12,6 +12,8 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::apiserver::etcd::read::{EtcdError, EtcdQuorum};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The report if the quota is unknown, so that the re-encryption does not wait for room.
+const UNLIMITED: u32 = u32::MAX;
 
 /// Measures while the certificate authority requests re-encryption. Must be called in a `LocalSet`.
 pub(crate) fn start(etcd: EtcdQuorum, context: Context) -> AbortOnDropHandle<()> {
@@ -19,8 +21,9 @@ pub(crate) fn start(etcd: EtcdQuorum, context: Context) -> AbortOnDropHandle<()>
         let registry = &context.registry;
         let is_requested =
             || RuntimeDirectory::published_generations(&context.published).rewrite_stored.is_some();
-        // An external etcd can deny the request.
-        let fallback = context.config.etcd.external.is_enabled().then_some(u32::MAX);
+        // What to report if the measurement fails. An external etcd can deny the request, so it counts
+        // as unlimited. For our own etcd, nothing is reported.
+        let fallback = context.config.etcd.external.is_enabled().then_some(UNLIMITED);
         let mut files = FileChanges::default();
 
         loop {
@@ -37,9 +40,10 @@ pub(crate) fn start(etcd: EtcdQuorum, context: Context) -> AbortOnDropHandle<()>
     }))
 }
 
+/// Returns how many objects the re-encryption may write before it must check etcd's size again.
 async fn measure(etcd: &EtcdQuorum) -> Result<u32, EtcdError> {
     let status = etcd.client().await?.status().await?;
     // kine and etcd 3.5 report no quota.
     let quota = u64::try_from(status.db_size_quota()).ok().filter(|quota| *quota > 0);
-    Ok(quota.map_or(u32::MAX, |quota| rewritable_objects(status.db_size().unsigned_abs(), quota)))
+    Ok(quota.map_or(UNLIMITED, |quota| rewritable_objects(status.db_size().unsigned_abs(), quota)))
 }

@@ -35,6 +35,8 @@ const KEYS_PER_RANGE: usize = 128;
 const VALUES_PER_REQUEST: usize = 16;
 /// The longest etcd key in a status message, in bytes.
 const MAX_SHOWN_KEY: usize = 400;
+/// The report while the rotation does not wait for a scan.
+const NOTHING: &str = "";
 /// An alpha metric: when the KMS plugin last named each key ID as its current one (k8s.io/apiserver
 /// `pkg/storage/value/encrypt/envelope/metrics`).
 pub(crate) const KMS_KEY_METRIC: &str =
@@ -79,6 +81,7 @@ impl Scanner {
         let mut subject = None;
         // `None` once the subject is confirmed.
         let mut scan = None;
+        // The hash of the current KMS key. `None` if no plugin encrypts.
         let mut kms_key = None;
         let mut kms_key_due = Instant::now();
         let mut files = FileChanges::default();
@@ -90,7 +93,7 @@ impl Scanner {
             let request = RuntimeDirectory::published_generations(&self.context.published);
             let Some(generation) = request.rewrite_stored else {
                 subject = None;
-                self.report("");
+                self.report(NOTHING);
                 files.changed().await;
                 continue;
             };
@@ -100,6 +103,7 @@ impl Scanner {
                 subject = Some(current);
                 scan = Some(Scan::new(&self.etcd.prefix));
                 kms_key_due = Instant::now();
+                // Generation 0 withdraws an earlier confirmation.
                 registry.key_generation(PublishedGenerations::SCANNED, 0);
                 self.report("a scan of etcd for objects that need the old key");
             }
@@ -146,7 +150,7 @@ impl Scanner {
             Ok(Ok(None)) if self.serving.get() == cluster => {
                 tracing::info!(generation, "no object in etcd needs the old encryption key");
                 self.context.registry.key_generation(PublishedGenerations::SCANNED, generation);
-                self.report("");
+                self.report(NOTHING);
                 return true;
             }
             Ok(Ok(Some(Found { etcd_key, needs }))) => self.report(&format!(
@@ -155,12 +159,13 @@ impl Scanner {
                  the resource in apiServer.encryption.resources"
             )),
             Ok(Err(error)) => self.report(&format!("a scan of etcd, which failed: {error}")),
+            // The cluster was replaced during the scan, or the attempt has timed out.
             Ok(Ok(None)) | Err(_) => self.report("a slow scan of etcd for objects that need the old key"),
         }
         false
     }
 
-    /// Shows what the rotation waits for. An empty text means nothing.
+    /// Shows what the rotation waits for. That may be [`NOTHING`].
     fn report(&self, awaited: &str) {
         let registry = &self.context.registry;
         registry.detail(PublishedGenerations::SCAN_DETAIL, awaited);
@@ -232,12 +237,14 @@ struct Passed {
 }
 
 impl Scan {
+    /// Starts a scan of the keys under `prefix`, which is empty or ends with a slash.
     pub(crate) fn new(prefix: &str) -> Self {
         match prefix.strip_suffix('/') {
             // `0` is the byte after `/`.
             Some(directory) => {
                 Self { next: prefix.into(), end: format!("{directory}0").into(), client: None }
             }
+            // Without a prefix, the scan covers all keys.
             None => Self { next: vec![0], end: vec![0], client: None },
         }
     }
@@ -259,8 +266,8 @@ impl Scan {
         let mut value_pages = EtcdPages::new(VALUES_PER_REQUEST);
 
         loop {
-            // A range ends before a value that fails the check, so that value is the first of the
-            // next.
+            // Only a range's first value is ever reported. A range ends before a value that fails
+            // the check, which makes that value the first of the next range.
             let first = EtcdPages::new(1).read(&client, &self.next, GetOptions::new()).await?;
             if let Some(needs) = first.kvs().iter().find_map(|entry| check(entry.value())) {
                 self.client = Some(client);
@@ -290,7 +297,8 @@ impl Scan {
             }
 
             let is_last = end == self.end;
-            // etcd denies a limited user an empty range.
+            // An empty range is not counted, because etcd denies that to a user who is limited to a
+            // prefix.
             if end == self.next && !is_last {
                 continue;
             }

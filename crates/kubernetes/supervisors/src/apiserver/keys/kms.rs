@@ -22,9 +22,10 @@ const FAST_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Monitors the API server at the URL `base`, if it has a plugin. Must be called in a `LocalSet`.
 pub(crate) fn start(base: &str, front_proxy: TlsFiles, context: &Context) -> Option<AbortOnDropHandle<()>> {
-    context.config.api_server.encryption.plugin()?;
-    let task = monitor(format!("{base}/metrics"), front_proxy, context.registry.clone());
-    Some(AbortOnDropHandle::new(tokio::task::spawn_local(task)))
+    context.config.api_server.encryption.plugin().is_some().then(|| {
+        let task = monitor(format!("{base}/metrics"), front_proxy, context.registry.clone());
+        AbortOnDropHandle::new(tokio::task::spawn_local(task))
+    })
 }
 
 async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry) {
@@ -38,7 +39,7 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry) {
         registry.until_awake().await;
 
         let status = registry.document();
-        // A scrape adds to an overload.
+        // A slow child is scraped rarely, because a scrape adds to its load.
         if status.signals.is_slow() && status.is_serving() && scraped.elapsed() < SLOW_INTERVAL {
             continue;
         }
@@ -59,6 +60,7 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry) {
         // The last report stays while the child restarts.
         let Some(metrics) = metrics else { continue };
         let before = std::mem::replace(&mut failures, failed_decryptions(&metrics));
+        // A counter that has risen makes a line that the previous scrape did not have.
         let is_failing = failures.iter().any(|sample| !before.contains(sample));
         registry.problem("kmsDecryption", is_failing.then(problem));
         if serves && !is_failing {

@@ -25,6 +25,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The search of one API server. It never delays a start, because other resources may still work.
 #[derive(Debug, Default)]
 pub(crate) struct MissingKeys {
+    /// Whether the current child has been ready.
     was_ready: Rc<Cell<bool>>,
     search: RefCell<Option<AbortOnDropHandle<()>>>,
 }
@@ -42,17 +43,20 @@ impl MissingKeys {
     }
 }
 
+/// Looks for values in etcd that the API server cannot decrypt, and then for values whose
+/// encryption is outdated. The first scan is skipped if nothing suggests a missing key: etcd is
+/// Pilothouse's own, no missing key is reported, and the child becomes ready within [`SLOW_START`].
 async fn search(etcd: EtcdQuorum, context: Context, was_ready: Rc<Cell<bool>>) {
     let problems = context.registry.document().problems;
     let is_reported = problems.iter().any(|it| it.reason == Reason::EncryptionKeyMissing);
     // An external etcd can be restored without any check by Pilothouse.
     let is_external = context.config.etcd.external.is_enabled();
-    let is_urgent = is_external || is_reported;
+    let scans_at_once = is_external || is_reported;
 
-    if !is_urgent {
+    if !scans_at_once {
         sleep(SLOW_START).await;
     }
-    if is_urgent || !was_ready.get() {
+    if scans_at_once || !was_ready.get() {
         Box::pin(report_until_readable(&etcd, &context)).await;
     }
 
@@ -62,6 +66,8 @@ async fn search(etcd: EtcdQuorum, context: Context, was_ready: Rc<Cell<bool>>) {
     }
 }
 
+/// Scans etcd, and reports the first value that the API server cannot decrypt. Returns once it can
+/// decrypt all of them.
 async fn report_until_readable(etcd: &EtcdQuorum, context: &Context) {
     let mut scan = Scan::new(&etcd.prefix);
     loop {
@@ -71,12 +77,15 @@ async fn report_until_readable(etcd: &EtcdQuorum, context: &Context) {
             let result = timeout(ATTEMPT_TIMEOUT, attempt).await;
             match result {
                 Ok(Ok(None)) => break,
-                // A rotation may have added the key during the scan.
-                Ok(Ok(Some(found))) if key_names(context).as_ref() == Some(&names) => {
-                    context.registry.problem(CHECK, Some(problem(&found, &names)));
+                Ok(Ok(Some(found))) => {
+                    // A rotation may have added the key during the scan.
+                    let keys_are_unchanged = key_names(context).as_ref() == Some(&names);
+                    if keys_are_unchanged {
+                        context.registry.problem(CHECK, Some(problem(&found, &names)));
+                    }
                 }
-                // The probes report a failure of etcd.
-                _ => {}
+                // The health probes report a failure of etcd. The next attempt continues the scan.
+                Ok(Err(_)) | Err(_) => {}
             }
         }
 
@@ -86,6 +95,7 @@ async fn report_until_readable(etcd: &EtcdQuorum, context: &Context) {
     context.registry.problem(CHECK, None);
 }
 
+/// Returns the names of the encryption keys, or `None` while their file is unreadable or invalid.
 fn key_names(context: &Context) -> Option<Vec<String>> {
     let path = context.paths.shared_key(SharedKeySet::Encryption, SharedKeySet::ENCRYPTION);
     let bytes = base_fs::read_private(&path, MAX_FILE_SIZE).ok()?;

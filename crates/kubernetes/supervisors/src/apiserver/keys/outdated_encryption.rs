@@ -24,12 +24,14 @@ const REMEDY: &str = "increase certificateAuthority.rotation.encryptionKey, or r
 pub(crate) async fn report_until_rotated(etcd: &EtcdQuorum, context: &Context) {
     let encryption = &context.config.api_server.encryption;
     let kms_encrypts = encryption.plugin().is_some_and(|kms| kms.mode == KmsMode::Encrypt);
+    // A scan stops at the first value for which this returns `Some`.
     let is_outdated = |value: &[u8]| StoredValue::parse(value).needs_rotation(kms_encrypts).then_some(());
 
-    let keys = etcd.key_space(&context.child.extra_arguments);
-    let listed = encryption.resources.iter().flat_map(|resource| keys.directories(&resource.0.to_string()));
+    let key_space = etcd.key_space(&context.child.extra_arguments);
+    let configured_directories =
+        encryption.resources.iter().flat_map(|resource| key_space.directories(&resource.0.to_string()));
 
-    for directory in keys.directories(SECRETS).into_iter().chain(listed) {
+    for directory in key_space.directories(SECRETS).into_iter().chain(configured_directories) {
         let mut scan = Scan::new(&directory);
         loop {
             context.registry.until_awake().await;
@@ -42,7 +44,7 @@ pub(crate) async fn report_until_rotated(etcd: &EtcdQuorum, context: &Context) {
                     let problem = Problem::new(Reason::RotationNeeded, message, REMEDY);
                     context.registry.problem(CHECK, Some(problem));
                 }
-                // The probes report a failure of etcd.
+                // The health probes report a failure of etcd. The next attempt continues the scan.
                 Ok(Err(_)) | Err(_) => {}
             }
             sleep(RECHECK_INTERVAL).await;

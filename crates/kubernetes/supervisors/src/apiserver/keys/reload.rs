@@ -30,16 +30,19 @@ const KEYS_DETAIL: &str = "encryptionKeys";
 /// Tracks the reloads of one kube-apiserver.
 #[derive(Debug)]
 pub(crate) struct ReloadTracker {
-    metrics: String,
+    metrics_url: String,
     front_proxy: TlsFiles,
     state: Rc<ReloadState>,
     /// The time of the last scrape.
     last_scrape: Cell<Option<Instant>>,
+    /// The task of the last scrape, which may have finished.
     in_progress: RefCell<Option<AbortHandle>>,
 }
 
+/// The part of the tracker that a background scrape updates.
 #[derive(Debug)]
 struct ReloadState {
+    /// The last version that the child is known to use.
     loaded: RefCell<EncryptionVersion>,
     registry: StatusRegistry,
 }
@@ -48,7 +51,7 @@ impl ReloadTracker {
     /// Returns a tracker for the API server at the URL `base`.
     pub(crate) fn new(base: &str, front_proxy: TlsFiles, registry: StatusRegistry) -> Self {
         Self {
-            metrics: format!("{base}/metrics"),
+            metrics_url: format!("{base}/metrics"),
             front_proxy,
             state: Rc::new(ReloadState { loaded: RefCell::default(), registry }),
             last_scrape: Cell::new(None),
@@ -56,10 +59,11 @@ impl ReloadTracker {
         }
     }
 
-    /// Marks this version as loaded. Call this while no child runs.
+    /// Marks `version` as loaded. Call this while no child runs: the next one reads the file at its
+    /// start.
     pub(crate) fn child_starts(&self, version: &EncryptionVersion) {
-        self.reset();
-        self.state.keys_loaded(version);
+        self.abort_scrape();
+        self.state.mark_loaded(version);
     }
 
     /// Keeps the files current and marks them as loaded, forever. This runs while the next child
@@ -77,13 +81,14 @@ impl ReloadTracker {
         let just_scraped = self.last_scrape.get().is_some_and(|at| at.elapsed() < SCRAPE_INTERVAL);
         // Restarting a slow scrape would only delay the result.
         let in_progress = self.in_progress.borrow().as_ref().is_some_and(|task| !task.is_finished());
+        self.state.accept_if_same_file(&version);
         if !self.state.awaits_keys(&version) || just_scraped || in_progress {
             return;
         }
 
         self.last_scrape.set(Some(Instant::now()));
         let identity = self.front_proxy.clone();
-        let url = self.metrics.clone();
+        let url = self.metrics_url.clone();
         let state = Rc::clone(&self.state);
         let task = tokio::task::spawn_local(async move {
             match scrape(&url, &identity, &[ENCRYPTION_METRIC]).await {
@@ -97,7 +102,7 @@ impl ReloadTracker {
         *self.in_progress.borrow_mut() = Some(task.abort_handle());
     }
 
-    fn reset(&self) {
+    fn abort_scrape(&self) {
         if let Some(task) = self.in_progress.borrow_mut().take() {
             task.abort();
         }
@@ -106,27 +111,29 @@ impl ReloadTracker {
 
 impl Drop for ReloadTracker {
     fn drop(&mut self) {
-        self.reset();
+        self.abort_scrape();
     }
 }
 
 impl ReloadState {
-    /// Returns whether the child may still use other keys.
-    fn awaits_keys(&self, version: &EncryptionVersion) -> bool {
+    /// Marks a new generation as loaded if its file is the loaded one, which needs no reload.
+    fn accept_if_same_file(&self, version: &EncryptionVersion) {
         let same_generation = self.loaded.borrow().generation == version.generation;
-        let same_keys = self.loaded.borrow().hash == version.hash;
-
-        // A new generation with the same file needs no reload.
-        if same_keys && !same_generation {
-            self.keys_loaded(version);
+        let same_file = self.loaded.borrow().hash == version.hash;
+        if same_file && !same_generation {
+            self.mark_loaded(version);
         }
-        !same_keys && !same_generation
+    }
+
+    /// Returns whether the child is not yet known to use the generation of `version`.
+    fn awaits_keys(&self, version: &EncryptionVersion) -> bool {
+        self.loaded.borrow().generation != version.generation
     }
 
     /// Checks in the metrics whether the child has loaded `version`.
     fn apply_metrics(&self, metrics: &str, version: &EncryptionVersion) {
         if loaded_last(metrics, &version.hash) {
-            self.keys_loaded(version);
+            self.mark_loaded(version);
         } else {
             let generation = version.generation;
             self.set_keys_detail(&format!(
@@ -135,13 +142,14 @@ impl ReloadState {
         }
     }
 
-    fn keys_loaded(&self, version: &EncryptionVersion) {
+    fn mark_loaded(&self, version: &EncryptionVersion) {
         self.loaded.borrow_mut().clone_from(version);
         self.registry.key_generation(KEY_SET, version.generation);
         self.set_keys_detail("");
     }
 
-    /// Shows why the loaded keys are not confirmed.
+    /// Shows in the status why the loaded keys are not confirmed. An empty text removes that
+    /// detail.
     fn set_keys_detail(&self, what: &str) {
         self.registry.detail(KEYS_DETAIL, what);
     }

@@ -23,9 +23,11 @@ use self::warm_up::{PARAMETERS, warm_up};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time a health poll waits for the list of policies, so that a cluster without any loses no poll.
+/// Time a health poll waits for the wait to finish. A cluster without policies only needs to list
+/// them, and can then be ready in the same poll.
 const LIST_WAIT: Duration = Duration::from_millis(100);
-/// The wait ends if all other API servers are slow for this long. One slow probe counts for 3 s.
+/// The wait ends if all other API servers are slow for this long. A single slow probe makes an API
+/// server count as slow for 3 s.
 const MAX_SLOW_TIME: Duration = Duration::from_secs(6);
 
 /// The wait for admission policies after the start of one child.
@@ -35,14 +37,19 @@ pub(crate) struct Admission {
     _task: AbortOnDropHandle<()>,
 }
 
+/// Two one-time events. Canceling a token announces its event, and aborts nothing.
 #[derive(Debug, Clone, Default)]
 struct Milestones {
+    /// The child has passed its own readiness check.
     child_ready: CancellationToken,
+    /// The wait is over, and the instance may be ready.
     finished: CancellationToken,
 }
 
+/// The background task that decides when the wait ends.
 #[derive(Debug)]
 struct Observer {
+    /// The URL of this API server.
     base: String,
     front_proxy: TlsFiles,
     replicas: Replicas,
@@ -105,7 +112,8 @@ impl Observer {
         if self.registry.document().ready {
             return;
         }
-        // An API server that is not serving yet will have the same gap as this one.
+        // Waiting helps only if another API server serves now. One that is still starting has
+        // to load its own policies too.
         if self.others().await == Others::NotServing {
             return;
         }
@@ -113,11 +121,14 @@ impl Observer {
         child_ready.cancelled().await;
         tokio::select! {
             () = self.until_policies_work() => {}
-            () = self.until_needed() => {}
+            () = self.until_no_other_is_responsive() => {}
+            // No policy needs longer, so this ends the wait if the policies cannot be listed.
             () = sleep(PARAMETERS) => {}
         }
     }
 
+    /// Asks the supervisors of the other API servers. One that cannot be found or does not respond
+    /// counts as not serving.
     async fn others(&self) -> Others {
         let urls = self.replicas.health_urls().await.unwrap_or_default();
         let mut statuses: FuturesUnordered<_> = urls.iter().map(|url| self.supervisors.status(url)).collect();
@@ -133,7 +144,8 @@ impl Observer {
         best
     }
 
-    async fn until_needed(&self) {
+    /// Resolves once no other API server serves, or all have been slow for [`MAX_SLOW_TIME`].
+    async fn until_no_other_is_responsive(&self) {
         let mut last_responsive = Instant::now();
         loop {
             match self.others().await {
@@ -146,21 +158,25 @@ impl Observer {
         tracing::info!("no other API server is responsive; not waiting for admission policies");
     }
 
+    /// Lists both kinds of policies, and resolves once the longer of their warm-up times has
+    /// passed.
     async fn until_policies_work(&self) {
         let began = Instant::now();
         let resources = [("validatingadmissionpolicies", false), ("mutatingadmissionpolicies", true)];
         for (resource, mutates) in resources {
-            let time = loop {
+            let warm_up_time = loop {
                 match self.warm_up_of(resource, mutates).await {
                     Ok(time) => break time,
                     Err(why) => tracing::debug!(resource, why, "cannot list the admission policies"),
                 }
                 sleep(POLL_INTERVAL).await;
             };
-            sleep_until(began + time).await;
+            sleep_until(began + warm_up_time).await;
         }
     }
 
+    /// Lists the policies of one `resource`, and returns their warm-up time. `mutates` tells
+    /// whether they are mutating policies.
     async fn warm_up_of(&self, resource: &str, mutates: bool) -> Result<Duration, String> {
         let client = http_client(&self.front_proxy.authority, Some(&self.front_proxy), REQUEST_TIMEOUT)
             .map_err(|error| error_chain(&error))?;
@@ -177,6 +193,7 @@ impl Observer {
             }
 
             let body = beginning(response.error_for_status().map_err(failed)?).await.map_err(failed)?;
+            // A body that is cut off or invalid becomes `null`, which gets the longest time.
             let table: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
             return Ok(warm_up(&table, mutates));
         }

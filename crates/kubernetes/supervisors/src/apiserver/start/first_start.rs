@@ -24,6 +24,10 @@ const ALLOCATION: &str = "poststarthook/start-service-ip-repair-controllers";
 /// kube-apiserver allows itself a minute for its first writes.
 const LOCK_TTL_SECONDS: u16 = 30;
 const LOCK_TTL: Duration = Duration::from_secs(LOCK_TTL_SECONDS as u64);
+/// The revision that etcd compares for a key that does not exist.
+const MISSING_KEY_REVISION: i64 = 0;
+/// The lease ID of a key that has no lease.
+const NO_LEASE: i64 = 0;
 
 /// The lock for the first start against an etcd cluster.
 ///
@@ -35,10 +39,11 @@ const LOCK_TTL: Duration = Duration::from_secs(LOCK_TTL_SECONDS as u64);
 #[derive(Debug)]
 pub(crate) struct FirstStart {
     etcd: EtcdQuorum,
-    /// Unique among the API servers.
+    /// The name under which this API server holds the lock. It is unique among the API servers.
     instance: String,
     /// The etcd cluster that is known to be initialized.
     initialized: Rc<Cell<Option<EtcdCluster>>>,
+    /// The task that last tried to mark etcd as initialized.
     marking: RefCell<Option<AbortOnDropHandle<()>>>,
 }
 
@@ -85,6 +90,8 @@ impl FirstStart {
         })));
     }
 
+    /// Takes the lock if it is free. This API server may start if it holds the lock, or if etcd is
+    /// initialized.
     async fn try_proceed(&self) -> Result<CheckResult<()>, EtcdError> {
         let mut client = self.etcd.client().await?;
         let found = client.get(self.etcd.key(KEY), None).await?;
@@ -97,7 +104,7 @@ impl FirstStart {
         };
 
         // Without a lease, the key marks etcd as initialized.
-        if entry.lease() == 0 {
+        if entry.lease() == NO_LEASE {
             self.initialized.set(found.header().map(|header| EtcdCluster(header.cluster_id())));
             return Ok(CheckResult::Met(()));
         }
@@ -112,8 +119,8 @@ impl FirstStart {
     }
 }
 
-/// Returns whether the Service allocation check has passed. kube-apiserver retries its other
-/// initial writes until they succeed.
+/// Returns whether the check [`ALLOCATION`] has passed. Only that one matters, because
+/// kube-apiserver retries its other initial writes until they succeed.
 fn has_allocated(readyz: &HealthResponse) -> bool {
     match readyz {
         HealthResponse::Healthy => true,
@@ -129,7 +136,7 @@ fn has_allocated(readyz: &HealthResponse) -> bool {
 async fn try_lock(client: &mut Client, key: &str, instance: &str) -> Result<bool, EtcdError> {
     let lease = client.lease_grant(LOCK_TTL_SECONDS.into(), None).await?.id();
     let leased = PutOptions::new().with_lease(lease);
-    let taken = client.txn(put_if_unchanged(key, 0, instance, Some(leased))).await?;
+    let taken = client.txn(put_if_unchanged(key, MISSING_KEY_REVISION, instance, Some(leased))).await?;
     if taken.succeeded() {
         tracing::info!("initializing etcd; the other API servers wait for this one");
     } else {
@@ -143,13 +150,19 @@ async fn try_lock(client: &mut Client, key: &str, instance: &str) -> Result<bool
 async fn mark_initialized(etcd: &EtcdQuorum) -> Result<Option<EtcdCluster>, EtcdError> {
     let mut client = etcd.client().await?;
     let key = etcd.key(KEY);
-    let revision = client.get(key.as_str(), None).await?.kvs().first().map_or(0, KeyValue::mod_revision);
+    let revision = client
+        .get(key.as_str(), None)
+        .await?
+        .kvs()
+        .first()
+        .map_or(MISSING_KEY_REVISION, KeyValue::mod_revision);
 
     let response = client.txn(put_if_unchanged(&key, revision, INITIALIZED, None)).await?;
     let cluster = EtcdCluster(response.header().ok_or(EtcdError::NoHeader)?.cluster_id());
     Ok(response.succeeded().then_some(cluster))
 }
 
+/// The condition that this API server holds the lock, or no longer needs it.
 struct MayStart<'a>(&'a FirstStart);
 
 impl Condition for MayStart<'_> {

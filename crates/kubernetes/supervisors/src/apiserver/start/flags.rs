@@ -11,6 +11,7 @@ use crate::apiserver::ApiserverConfiguration;
 use crate::apiserver::egress::EGRESS_CONFIGURATION;
 use crate::apiserver::keys::config_files::{AUTHENTICATION, ENCRYPTION};
 
+/// Collects the values and file paths from which `supervisor-flags` renders the command line.
 pub(crate) fn flags(
     configuration: &ApiserverConfiguration,
     etcd_endpoints: &[String],
@@ -23,7 +24,8 @@ pub(crate) fn flags(
 
     let is_tunneled = configuration.egress.is_tunneled();
     let goaway_chance = configuration.values.goaway_chance;
-    // The clients of a single replica have no other one to move to.
+    // GOAWAY makes a client reconnect, possibly to another replica. With a single replica, there is
+    // no other one to move to.
     let sends_goaway = goaway_chance > 0.0 && !configuration.is_single;
 
     ApiserverFlags {
@@ -69,7 +71,8 @@ pub(crate) fn external_etcd_arguments(etcd: &ExternalEtcd, user: &[String]) -> V
     let mut arguments = user.to_vec();
     if etcd.is_shared() {
         arguments.push(format!("--etcd-prefix={}", etcd.prefix()));
-        // Compaction affects all prefixes. It needs etcd's root role, and a key outside the prefix.
+        // Turn compaction off, unless the user has set it. It affects all prefixes, and needs
+        // etcd's root role and a key outside the prefix.
         if flag_value(user, "etcd-compaction-interval").is_none() {
             arguments.push("--etcd-compaction-interval=0s".to_owned());
         }

@@ -34,6 +34,7 @@ pub(crate) struct RecordedApiServer {
     check: SettingsCheck,
     context: Context,
     etcd: EtcdQuorum,
+    /// This API server's values, in the form in which they are recorded.
     own: ApiServerSettings,
     is_accepted: Cell<bool>,
     recording: OnceCell<AbortOnDropHandle<()>>,
@@ -61,7 +62,7 @@ impl RecordedApiServer {
 
         // The scan continues where the last attempt stopped.
         let mut scan = Scan::new(&self.etcd.prefix);
-        let check = async |recorded| self.check(recorded, &mut scan).await;
+        let check = async |recorded| self.check_values(recorded, &mut scan).await;
         self.check.until(check).await;
         self.is_accepted.set(true);
     }
@@ -73,15 +74,19 @@ impl RecordedApiServer {
             .get_or_init(|| AbortOnDropHandle::new(tokio::task::spawn_local(Rc::clone(self).write())));
     }
 
-    async fn check(&self, mut recorded: RecordedSettings, scan: &mut Scan) -> Result<(), NotAccepted> {
+    /// Checks the values once: against the record, and against etcd's data where the record cannot
+    /// decide.
+    async fn check_values(&self, mut recorded: RecordedSettings, scan: &mut Scan) -> Result<(), NotAccepted> {
         let arguments = &self.context.child.extra_arguments;
-        // kube-apiserver reports a file that cannot be read.
+        // An unreadable file is not checked, because kube-apiserver reports it itself.
         let file = flag_value(arguments, "authorization-config")
             .and_then(|path| base_fs::read_limited(Path::new(&path), MAX_FILE_BYTES).ok());
         check_authorizers(arguments, file.as_deref())?;
 
         // The record of an imported cluster is empty, and a rebuilt record only repeats the values.
-        if recorded.api_server.as_ref().is_none_or(|settings| settings.unverified) {
+        // In both cases, only etcd knows which Service subnet is in use.
+        let is_unverified = recorded.api_server.as_ref().is_none_or(|settings| settings.unverified);
+        if is_unverified {
             self.check_stored_service_subnet(&mut recorded).await?;
         }
         self.check_record(&recorded)?;
@@ -95,17 +100,19 @@ impl RecordedApiServer {
     /// Compares the values with the Service subnet in etcd, and corrects a record that differs from
     /// it.
     async fn check_stored_service_subnet(&self, recorded: &mut RecordedSettings) -> Result<(), NotAccepted> {
-        let Some(stored) = self.stored_service_subnet().await.map_err(unknown)? else { return Ok(()) };
+        let Some(in_etcd) = self.stored_service_subnet().await.map_err(unknown)? else { return Ok(()) };
 
-        if correct_service_subnet(recorded, stored) {
+        let was_corrected = correct_service_subnet(recorded, in_etcd);
+        if was_corrected {
+            // `recorded` is only a copy, so the stored record needs the same correction.
             let correct = |current: Option<RecordedSettings>| {
                 let mut current = current?;
-                correct_service_subnet(&mut current, stored).then_some(current)
+                correct_service_subnet(&mut current, in_etcd).then_some(current)
             };
             self.check.record.try_update(correct).await.map_err(unknown)?;
         }
 
-        check_service_subnets(&[stored], &self.own.service_subnets)?;
+        check_service_subnets(&[in_etcd], &self.own.service_subnets)?;
         Ok(())
     }
 
@@ -131,6 +138,7 @@ impl RecordedApiServer {
         }
     }
 
+    /// Fails if the values differ from the record in a way that is not allowed.
     fn check_record(&self, recorded: &RecordedSettings) -> Result<(), NotAccepted> {
         let Context { config, child, .. } = &self.context;
         Ok(recorded.check(
@@ -148,10 +156,12 @@ impl RecordedApiServer {
         Ok(found.kvs().first().and_then(|entry| stored_service_subnet(entry.value())))
     }
 
+    /// Writes the values to the record, and retries until that succeeds. It creates no missing
+    /// record.
     async fn write(self: Rc<Self>) {
         let update = |stored: Option<RecordedSettings>| self.updated_record(&stored?);
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
-        // The writer reports a failure as a problem.
+        // `try_update` itself reports a failure as a problem.
         while !matches!(self.check.record.try_update(update).await, Ok(Update::Written | Update::Skipped)) {
             tokio::time::sleep(backoff.next_delay()).await;
         }
@@ -160,7 +170,9 @@ impl RecordedApiServer {
     /// Returns the record with this API server's values, or `None` if it must stay as it is.
     fn updated_record(&self, stored: &RecordedSettings) -> Option<RecordedSettings> {
         // An old replica that restarts during a rollout must not undo what a new one has recorded.
-        self.check_record(stored).ok()?;
+        if self.check_record(stored).is_err() {
+            return None;
+        }
 
         let mut updated = stored.clone();
         updated.record_api_server(self.own.clone(), OffsetDateTime::now_utc());
@@ -179,6 +191,7 @@ fn correct_service_subnet(recorded: &mut RecordedSettings, stored: IpNet) -> boo
     true
 }
 
+/// Wraps an error that kept the check from reaching a result.
 fn unknown(error: impl std::error::Error + 'static) -> NotAccepted {
     NotAccepted::Unknown(error_chain(&error))
 }

@@ -22,6 +22,8 @@ use tokio_util::task::AbortOnDropHandle;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for a version that was allowed before. Unresponsive peers must not delay its restart.
 const RESTART_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout of an update of the record, which reads it and then writes it.
+const WRITE_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_mul(4);
 const MAX_NOTE_SIZE: u64 = 1024;
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for which all API servers must serve one version before it is recorded. A new Pod's address can
@@ -65,7 +67,7 @@ impl Upgrades {
 
     /// Returns the serving API servers. The list is empty on a failure, for example before the
     /// first API server has a DNS record.
-    async fn serving(&self, max_wait: Duration) -> ServerVersions {
+    async fn serving_versions(&self, max_wait: Duration) -> ServerVersions {
         let why = match timeout(max_wait, self.serving.versions(&self.files, max_wait)).await {
             Ok(Ok(versions)) => return versions,
             Ok(Err(error)) => base_telemetry::error_chain(&error),
@@ -75,8 +77,9 @@ impl Upgrades {
         ServerVersions { versions: Vec::new(), unresponsive: 0 }
     }
 
-    /// Reads the record. The error is a status message.
-    async fn record(&self, max_wait: Duration) -> Result<Option<Release>, String> {
+    /// Reads the recorded version, and shows it in the status. Returns `None` if there is no
+    /// record. The error is a status message.
+    async fn read_record(&self, max_wait: Duration) -> Result<Option<Release>, String> {
         let Some(record) = &self.record else { return Ok(None) };
         match timeout(max_wait, record.read()).await {
             Ok(Ok(version)) => {
@@ -89,13 +92,16 @@ impl Upgrades {
         }
     }
 
+    /// Returns whether the note says that `own` has passed the check before. An unreadable note
+    /// does not.
     fn was_allowed(&self, own: KubernetesVersion) -> bool {
         let note = read_limited(&self.note, MAX_NOTE_SIZE).ok();
         let noted = note.and_then(|bytes| Release::parse(&String::from_utf8_lossy(&bytes)).ok());
         noted == Some(own.effective())
     }
 
-    fn note(&self, own: KubernetesVersion) {
+    /// Writes `own` to the note.
+    fn note_allowed(&self, own: KubernetesVersion) {
         if self.was_allowed(own) {
             return;
         }
@@ -104,18 +110,19 @@ impl Upgrades {
         }
     }
 
+    /// Checks `own` against the value `kubernetesVersion`, the record and the serving API servers.
     async fn check_version(&self, own: KubernetesVersion) -> CheckResult<()> {
         let declared = supervisor_flags::skew::declared_version(own, self.declared);
         if declared != supervisor_flags::skew::SkewCheck::Allowed {
             return report_skew(declared, &self.registry, &self.events);
         }
 
-        let known = self.was_allowed(own);
-        let max_wait = if known { RESTART_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
-        let (record, serving) = tokio::join!(self.record(max_wait), self.serving(max_wait));
+        let is_restart = self.was_allowed(own);
+        let max_wait = if is_restart { RESTART_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
+        let (record, serving) = tokio::join!(self.read_record(max_wait), self.serving_versions(max_wait));
         let record = match record {
             Ok(record) => record,
-            Err(why) if known => {
+            Err(why) if is_restart => {
                 tracing::info!(reason = why, "starting a version that was allowed before");
                 return CheckResult::Met(());
             }
@@ -125,7 +132,7 @@ impl Upgrades {
         let skew = supervisor_flags::skew::api_server(own, record, &serving.versions);
         let result = report_skew(skew, &self.registry, &self.events);
         if result == CheckResult::Met(()) {
-            self.note(own);
+            self.note_allowed(own);
         }
         result
     }
@@ -152,33 +159,34 @@ impl Upgrades {
     /// Returns once the record covers the effective version of `own`.
     async fn update_record(self: Rc<Self>, own: KubernetesVersion) {
         let Some(store) = &self.record else { return };
-        let mut settled: Option<(Release, Instant)> = None;
+        let mut candidate: Option<Candidate> = None;
         loop {
             tokio::time::sleep(RECORD_INTERVAL).await;
             let Some((common, seen)) = self.common_version(own).await else {
-                settled = None;
+                candidate = None;
                 continue;
             };
 
-            let since = match settled {
-                Some((version, since)) if version == common => since,
+            let since = match candidate {
+                Some(Candidate { version, since }) if version == common => since,
                 _ => Instant::now(),
             };
-            settled = Some((common, since));
+            candidate = Some(Candidate { version: common, since });
             if since.elapsed() < SETTLED_AFTER {
                 continue;
             }
 
-            // During a rollback of the patch version, the record falls once the newer API servers are gone.
+            // The task goes on while the record may have to change again. An older API server keeps
+            // it too low. After a rollback of the patch version, a newer one keeps it too high.
             let none_is_newer = seen.versions.iter().all(|(_, version)| *version <= own.effective());
             let is_final = common >= own.effective() && none_is_newer;
 
             let write = store.set_with(|stored| version_to_record(stored, own, &seen.versions));
-            match timeout(REQUEST_TIMEOUT * 4, write).await {
+            match timeout(WRITE_TIMEOUT, write).await {
                 Ok(Ok(true)) if is_final => {
                     // Read it back for the status, because another API server may have written a
                     // higher version.
-                    let _status = self.record(REQUEST_TIMEOUT).await;
+                    let _status = self.read_record(REQUEST_TIMEOUT).await;
                     tracing::info!(
                         version = %common,
                         record = store.origin(),
@@ -186,6 +194,7 @@ impl Upgrades {
                     );
                     return;
                 }
+                // Another writer was faster, or the rollout is not complete.
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => {
                     tracing::debug!(
@@ -198,13 +207,15 @@ impl Upgrades {
         }
     }
 
-    /// Returns the version that could be recorded now, and the API servers that show it.
+    /// Returns the version that could be recorded now, and the API servers that show it. Returns
+    /// `None` while this API server is unready, or another one does not respond or runs another
+    /// minor version.
     async fn common_version(&self, own: KubernetesVersion) -> Option<(Release, ServerVersions)> {
         if !self.registry.document().ready {
             return None;
         }
 
-        let seen = self.serving(REQUEST_TIMEOUT).await;
+        let seen = self.serving_versions(REQUEST_TIMEOUT).await;
         if seen.unresponsive > 0 {
             return None;
         }
@@ -218,6 +229,14 @@ impl Upgrades {
     }
 }
 
+/// A version that is recorded once all API servers have served it for [`SETTLED_AFTER`].
+#[derive(Clone, Copy)]
+struct Candidate {
+    version: Release,
+    since: Instant,
+}
+
+/// The condition that the version `own` may start.
 struct Allowed<'a> {
     upgrades: &'a Upgrades,
     own: KubernetesVersion,

@@ -11,8 +11,8 @@ use crate::controllers::Kind;
 
 /// Time for which a response is reused, once the child has been healthy.
 const REUSE_FOR: Duration = Duration::from_millis(1250);
-/// Time a poll waits for a child that was healthy. It is short, so that the liveness timeout of a
-/// frozen child starts as early as with a request in every poll.
+/// Time a poll waits for a child that was healthy. Reusing a response delays the first request to a
+/// frozen child. The short wait makes up for that, so the liveness timeout starts no later.
 const HEALTHY_WAIT: Duration = Duration::from_millis(200);
 
 /// What is known about one child. Times are monotonic, from any origin.
@@ -22,7 +22,8 @@ pub(super) struct ControllerHealth {
     response: Option<HealthResponse>,
     /// Whether the poll before the last one has passed.
     was_healthy: bool,
-    /// `None` until the child has been healthy.
+    /// Until when `response` is reused without a new request. `None` until the child has been
+    /// healthy.
     reuse_until: Option<Duration>,
 }
 
@@ -35,7 +36,8 @@ impl ControllerHealth {
         Some(if self.is_healthy() { HEALTHY_WAIT } else { POLL_WAIT })
     }
 
-    /// Records the result of the poll that began at `now`.
+    /// Records the result of the poll that began at `now`. `None` means that the request is still
+    /// open.
     pub(super) fn observe(&mut self, response: Option<HealthResponse>, now: Duration) {
         self.was_healthy = self.is_healthy();
         self.response = response;
@@ -46,17 +48,14 @@ impl ControllerHealth {
         }
     }
 
+    /// Returns the liveness and readiness that follow from the last poll.
     pub(super) fn health(&self, kind: Kind) -> Health {
         let slow = || ProbeOutcome::Failed("slow to respond".to_owned());
         match &self.response {
             // The next poll waits for the same request, and decides about readiness.
             None if self.was_healthy => Health { alive: slow(), ready: ProbeOutcome::Passed },
             None => Health { alive: slow(), ready: slow() },
-            // The scheduler's /livez only checks that it responds. Informers stay unsynced while the
-            // hosted cluster's RBAC denies a list, which no restart repairs.
-            Some(response @ HealthResponse::Failing(checks))
-                if kind == Kind::Scheduler || checks == &["informer-sync"] =>
-            {
+            Some(response @ HealthResponse::Failing(checks)) if is_alive_despite(checks, kind) => {
                 Health { alive: ProbeOutcome::Passed, ready: response.outcome() }
             }
             // The child has responded without running a check, as when it denies the probe. A new child
@@ -73,6 +72,7 @@ impl ControllerHealth {
         self.response.as_ref()
     }
 
+    /// Returns whether the only failing check is the one that waits for the scheduler's caches.
     pub(super) fn is_unsynced(&self) -> bool {
         matches!(&self.response, Some(HealthResponse::Failing(checks)) if checks == &["sched-handler-sync"])
     }
@@ -80,6 +80,14 @@ impl ControllerHealth {
     fn is_healthy(&self) -> bool {
         self.response == Some(HealthResponse::Healthy)
     }
+}
+
+/// Returns whether a child with these failing checks is only unready, and must not be restarted.
+///
+/// A scheduler is alive whenever it responds, which is all that its own /livez checks. Informers stay
+/// unsynced while the hosted cluster's RBAC denies a list, which no restart repairs.
+fn is_alive_despite(failing_checks: &[String], kind: Kind) -> bool {
+    kind == Kind::Scheduler || failing_checks == ["informer-sync"]
 }
 
 #[cfg(test)]

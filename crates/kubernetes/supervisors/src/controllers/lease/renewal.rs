@@ -12,16 +12,23 @@ use k8s_openapi::api::coordination::v1::Lease;
 /// fixed point.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RenewalTracker {
-    last_change: Option<(u64, Duration)>,
+    last_change: Option<Change>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Change {
+    version: u64,
+    first_read_at: Duration,
 }
 
 impl RenewalTracker {
-    /// Takes the resource version that was read at `now`.
+    /// Returns the state after reading the resource version at `now`. Without a version, a renewal
+    /// cannot be recognized, so the Lease never counts as expired.
     pub(crate) fn observe(self, version: Option<u64>, now: Duration) -> Self {
-        if self.last_change.map(|(known, _)| known) == version {
+        if self.last_change.map(|change| change.version) == version {
             return self;
         }
-        Self { last_change: version.map(|version| (version, now)) }
+        Self { last_change: version.map(|version| Change { version, first_read_at: now }) }
     }
 
     /// Returns whether `lease` has not changed for longer than its duration.
@@ -31,7 +38,7 @@ impl RenewalTracker {
             Some(Ok(seconds)) => Duration::from_secs(seconds),
             _ => LeaseTimings::UPSTREAM.duration,
         };
-        self.last_change.is_some_and(|(_, at)| now.saturating_sub(at) > duration)
+        self.last_change.is_some_and(|change| now.saturating_sub(change.first_read_at) > duration)
     }
 }
 

@@ -71,7 +71,8 @@ pub(super) fn check_claims<'a>(
     Ok(Claimed { component, pod, service_account: account })
 }
 
-/// Checks the claimed identity against the live Pod and `ServiceAccount`.
+/// Checks the claimed identity against the live Pod and `ServiceAccount`. `None` means that the
+/// object does not exist.
 pub(super) fn check_objects(
     claimed: Claimed<'_>,
     pod: Option<&ObservedPod>,

@@ -21,8 +21,22 @@ const MAX_PREVIOUS: usize = 4;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Issuers {
     current: String,
-    /// Previous issuers and the time until which each may have issued tokens, oldest first.
-    previous: Vec<(String, OffsetDateTime)>,
+    /// Oldest first.
+    previous: Vec<PreviousIssuer>,
+}
+
+#[derive(Debug, Clone)]
+struct PreviousIssuer {
+    name: String,
+    /// The time until which it may have issued tokens.
+    until: OffsetDateTime,
+}
+
+impl PreviousIssuer {
+    /// Whether the token names this issuer, and dates from before its replacement.
+    fn may_have_issued(&self, claims: &Claims) -> bool {
+        self.name == claims.issuer && claims.not_before <= self.until.unix_timestamp() + LEEWAY
+    }
 }
 
 impl Issuers {
@@ -37,8 +51,9 @@ impl Issuers {
             return self;
         }
 
-        self.previous.retain(|(name, _)| *name != published && *name != self.current);
-        self.previous.push((std::mem::replace(&mut self.current, published), now));
+        self.previous.retain(|issuer| issuer.name != published && issuer.name != self.current);
+        let replaced = std::mem::replace(&mut self.current, published);
+        self.previous.push(PreviousIssuer { name: replaced, until: now });
 
         let too_many = self.previous.len().saturating_sub(MAX_PREVIOUS);
         self.previous.drain(..too_many);
@@ -53,9 +68,7 @@ impl Issuers {
     /// Whether the token is from the current issuer, or from a previous issuer before its
     /// replacement.
     pub(super) fn accepts(&self, claims: &Claims) -> bool {
-        let in_time = |until: OffsetDateTime| claims.not_before <= until.unix_timestamp() + LEEWAY;
-        claims.issuer == self.current
-            || self.previous.iter().any(|(name, until)| *name == claims.issuer && in_time(*until))
+        claims.issuer == self.current || self.previous.iter().any(|issuer| issuer.may_have_issued(claims))
     }
 }
 

@@ -45,10 +45,19 @@ pub(super) struct PublishedKeys {
 
 #[derive(Debug, Default)]
 struct Cache {
+    /// The result of the last successful fetch.
     published: Option<Published>,
-    /// When the next fetch is allowed, and why the last one failed.
-    failure: Option<(Instant, Failure)>,
+    /// Set if the last fetch failed.
+    failure: Option<FailedFetch>,
+    /// The delays between consecutive failed fetches. Created at the first failure.
     backoff: Option<Backoff>,
+}
+
+#[derive(Debug)]
+struct FailedFetch {
+    cause: Failure,
+    /// When the next fetch is allowed.
+    retry_at: Instant,
 }
 
 #[derive(Debug)]
@@ -60,13 +69,13 @@ struct Published {
 
 impl Published {
     /// The key that `token` names.
-    fn key(&self, token: Option<&UnverifiedToken<'_>>) -> Option<DecodingKey> {
-        find_key(&self.keys, &token?.key_id)
+    fn key(&self, token: &UnverifiedToken<'_>) -> Option<DecodingKey> {
+        find_key(&self.keys, &token.key_id)
     }
 
     /// Whether both the key and the issuer of `token` are known.
-    fn covers(&self, token: Option<&UnverifiedToken<'_>>) -> bool {
-        token.is_none_or(|token| self.key(Some(token)).is_some() && self.issuers.accepts(&token.claims))
+    fn covers(&self, token: &UnverifiedToken<'_>) -> bool {
+        self.key(token).is_some() && self.issuers.accepts(&token.claims)
     }
 }
 
@@ -118,29 +127,34 @@ impl PublishedKeys {
     }
 
     /// Returns the issuers and the key that `token` names. Refreshes the cache if needed.
+    ///
+    /// The self-check passes no token, because it only tests that the keys can be read.
     pub(super) async fn find(
         &self,
         token: Option<&UnverifiedToken<'_>>,
         now: OffsetDateTime,
     ) -> Result<FoundKey, PublishedKeysError> {
         let mut known = self.known.lock().await;
-        let age_and_coverage =
-            known.published.as_ref().map(|published| (published.read_at.elapsed(), published.covers(token)));
+        let age_and_coverage = known.published.as_ref().map(|published| {
+            let covers_token = token.is_none_or(|token| published.covers(token));
+            (published.read_at.elapsed(), covers_token)
+        });
         if must_refresh(age_and_coverage) {
             self.refresh(&mut known, now).await?;
         }
 
+        // The cache is filled by now: an empty one is always refreshed, and a failure has returned.
         let published = known.published.as_ref();
         Ok(FoundKey {
             issuers: published.map(|published| published.issuers.clone()).unwrap_or_default(),
-            key: published.and_then(|published| published.key(token)),
+            key: published.and_then(|published| published.key(token?)),
         })
     }
 
     /// Fetches the issuer and the keys into `known`, unless a fetch has just failed.
     async fn refresh(&self, known: &mut Cache, now: OffsetDateTime) -> Result<(), PublishedKeysError> {
-        if let Some((until, cause)) = &known.failure
-            && Instant::now() < *until
+        if let Some(FailedFetch { cause, retry_at }) = &known.failure
+            && Instant::now() < *retry_at
         {
             return Err(PublishedKeysError::RecentFailure(cause.clone()));
         }
@@ -149,8 +163,9 @@ impl PublishedKeys {
             Ok(fetched) => fetched,
             Err(error) => {
                 let backoff = known.backoff.get_or_insert_with(|| Backoff::new(FAILURE_TTL, MAX_FAILURE_TTL));
-                let until = Instant::now() + backoff.next_delay();
-                known.failure = Some((until, Failure::caused_by(error.failure(), error.to_string())));
+                let retry_at = Instant::now() + backoff.next_delay();
+                let cause = Failure::caused_by(error.failure(), error.to_string());
+                known.failure = Some(FailedFetch { cause, retry_at });
                 return Err(error);
             }
         };
@@ -160,10 +175,11 @@ impl PublishedKeys {
             None => Issuers::of(issuer),
         };
         let published = Some(Published { issuers, keys, read_at: Instant::now() });
-        *known = Cache { published, ..Cache::default() };
+        *known = Cache { published, failure: None, backoff: None };
         Ok(())
     }
 
+    /// Returns the name of the issuer, and its keys.
     async fn fetch(&self) -> Result<(String, JwkSet), PublishedKeysError> {
         let until = Instant::now() + FETCH_TIMEOUT;
         let Discovery { issuer } = self.read(DISCOVERY, until).await?;
@@ -194,9 +210,11 @@ impl PublishedKeys {
 }
 
 /// Whether the cache must be refreshed. `known` holds the cache's age, and whether the cache has
-/// the token's key and issuer.
+/// the token's key and issuer. It is `None` until a fetch has succeeded.
 fn must_refresh(known: Option<(Duration, bool)>) -> bool {
-    known.is_none_or(|(age, covers)| age >= if covers { CACHE_TTL } else { UNKNOWN_KEY_TTL })
+    let Some((age, covers_token)) = known else { return true };
+    let max_age = if covers_token { CACHE_TTL } else { UNKNOWN_KEY_TTL };
+    age >= max_age
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Has the management cluster verify a token, for clusters whose published keys cannot.
+//! Asks the management cluster to verify a token with a `TokenReview`. This is the alternative for
+//! clusters whose published keys cannot be used to verify tokens.
 
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, TokenReviewStatus};
 use kube::api::{Api, PostParams};
@@ -21,6 +22,7 @@ pub(super) async fn review(
     let action = "create";
     let object = "a TokenReview".to_owned();
     match tokio::time::timeout(AUTHN_TIMEOUT, reviews.create(&parameters, &request)).await {
+        // A missing status becomes "not authenticated", which `check_review` rejects.
         Ok(Ok(review)) => Ok(review.status.unwrap_or_default()),
         Ok(Err(source)) => Err(ManagementError::Call { action, object, source: Box::new(source) }),
         Err(_elapsed) => Err(ManagementError::Timeout { action, object, limit: AUTHN_TIMEOUT }),

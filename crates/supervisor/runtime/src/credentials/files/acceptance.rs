@@ -62,10 +62,13 @@ impl Rejection {
             return false;
         };
         match defect {
-            // The child exits if it cannot load the pair. The supervisor's probes need a trusted one.
+            // The child exits if it cannot load the certificate and its key.
             Defect::Malformed | Defect::Key | Defect::KeyMismatch => false,
+            // The supervisor's probes depend on this certificate.
             _ if input.must_be_trusted => false,
+            // Only the connections that verify this name fail.
             Defect::Name(_) => true,
+            // The API server needs these two only to reach kubelets and aggregated API servers.
             _ => matches!(profile, Profile::ApiserverKubeletClient | Profile::ApiserverFrontProxyClient),
         }
     }
@@ -122,8 +125,7 @@ fn check_pair(input: &FileInput, texts: &[String], now: OffsetDateTime) -> Resul
 
 /// Returns the bundle to use now: the CAs in `new`, and the old CAs that stay trusted.
 fn bundle(new: &str, current: &Current) -> Result<Vec<String>, Problem> {
-    validity(new)?;
-    public_keys(new)?;
+    check_well_formed(new)?;
 
     let mut cas = pem_blocks(new, "CERTIFICATE");
     if let Some(old) = current.in_use.first().filter(|it| validity(it).is_ok()) {
@@ -132,13 +134,23 @@ fn bundle(new: &str, current: &Current) -> Result<Vec<String>, Problem> {
     Ok(vec![cas.concat()])
 }
 
+/// Fails unless the certificates in `bundle` and the public keys of all its blocks can be parsed.
+fn check_well_formed(bundle: &str) -> Result<(), Defect> {
+    validity(bundle)?;
+    public_keys(bundle)?;
+    Ok(())
+}
+
 /// Returns the CAs of the bundle `old` that stay trusted next to those in `new`.
 fn still_trusted(old: &str, new: &str, current: &Current) -> Result<Vec<String>, Problem> {
     let drops_only_unused = keeps_all(old, new, &current.certificates, current.now);
     let Some(switch) = current.switch.as_ref().filter(|it| it.leads_to(new)) else {
+        // Without a switch, `new` replaces `old` at once, so the two must overlap.
         require(drops_only_unused && shares_a_ca(old, new), Problem::DropsAuthority)?;
         return Ok(Vec::new());
     };
+
+    // A switch starts late if the new CA has another name, so that the operator can undo a mistake.
     require(current.now >= switch.start, Problem::UnrelatedAuthority(switch.start))?;
     if current.now < switch.end {
         return Ok(only_in(old, new));
@@ -149,7 +161,8 @@ fn still_trusted(old: &str, new: &str, current: &Current) -> Result<Vec<String>,
         return Ok(Vec::new());
     }
 
-    // Even after the end, the certificates can change only once the new CA is trusted.
+    // Certificates in use still need an old CA. They can change only once the new CA is trusted, so add it
+    // if the copy lacks it. After that, the bundle is rejected until they have changed.
     let is_new_ca_trusted = only_in(new, old).is_empty();
     if is_new_ca_trusted { Err(Problem::DropsAuthority) } else { Ok(only_in(old, new)) }
 }
@@ -163,13 +176,15 @@ fn certificate(
 ) -> Result<Vec<String>, Problem> {
     let chain = texts[0].as_str();
 
-    // The supervisor's own clients use these. Go accepts any version.
+    // The supervisor's own clients use these certificates, and rustls requires X.509 v3. Only the child
+    // uses the others, and Go accepts any version.
     if input.must_be_trusted || profile.authority() == Authority::Etcd || profile.is_apiserver_client() {
         check_version(chain)?;
     }
 
-    let in_use = current.in_use.first().filter(|it| validity(it).is_ok_and(|(_, end)| current.now < end));
-    let old_ca = in_use.and_then(|it| trust_anchor(it, &current.bundle, current.now));
+    // A trusted, unexpired certificate may be replaced only by another trusted one.
+    let unexpired = current.in_use.first().filter(|it| validity(it).is_ok_and(|(_, end)| current.now < end));
+    let old_ca = unexpired.and_then(|it| trust_anchor(it, &current.bundle, current.now));
     let new_ca = trust_anchor(chain, &current.bundle, current.now);
     if input.must_be_trusted || old_ca.is_some() {
         require(new_ca.is_some(), Problem::Untrusted)?;
@@ -181,8 +196,9 @@ fn certificate(
             .map_err(|error| Problem::Tls(base_telemetry::error_chain(&error)))?;
     }
 
-    if old_ca.is_some() && old_ca != new_ca {
-        // Before the midpoint of a switch, the peers may not trust the new CA yet.
+    let changes_ca = old_ca.is_some() && old_ca != new_ca;
+    if changes_ca {
+        // Keep the old certificate until the midpoint of a switch: the peers may not trust the new CA yet.
         if current.switch.as_ref().is_some_and(|it| current.now < it.midpoint()) {
             return Ok(current.in_use.clone());
         }
@@ -200,7 +216,8 @@ fn cluster_signing(input: &FileInput, texts: &[String]) -> Result<Vec<String>, P
     Ok(vec![first, texts[1].clone()])
 }
 
-/// The first key encrypts, so the old list and the new list must each have the other's first key.
+/// Returns the encryption keys to use now. The first key encrypts, so the old list and the new list must
+/// each have the other's first key. [`encryption_keys`] rejects an empty list.
 fn encryption(texts: &[String], current: &Current) -> Result<Vec<String>, Problem> {
     let new = encryption_keys(texts[0].as_bytes())?;
     if let Some(Ok(old)) = current.in_use.first().map(|it| encryption_keys(it.as_bytes())) {
@@ -209,7 +226,8 @@ fn encryption(texts: &[String], current: &Current) -> Result<Vec<String>, Proble
     Ok(texts.to_vec())
 }
 
-/// Returns the public keys that verify tokens, and the key that signs them.
+/// Returns the public keys that verify tokens, and the key that signs them. `texts` has the signing key
+/// first, and then the files with other accepted keys.
 fn service_account(input: &FileInput, texts: &[String], current: &Current) -> Result<Vec<String>, Rejection> {
     // Only keys are copied, so a renewed certificate with the same key causes no restart.
     let signing = token_public_key(&texts[0]).map_err(|defect| Rejection::new(input, 0, defect))?;
@@ -218,6 +236,7 @@ fn service_account(input: &FileInput, texts: &[String], current: &Current) -> Re
         keys.extend(public_keys(text).map_err(|defect| Rejection::new(input, index, defect))?);
     }
 
+    // The last copy is the signing key in use. The tokens that it has signed must stay valid.
     let previous = current.in_use.last().and_then(|key| token_public_key(key).ok());
     if previous.is_some_and(|key| !keys.contains(&key)) {
         return Err(Rejection::new(input, 0, Problem::DropsTokenKey));

@@ -8,6 +8,7 @@ use base_names::files::{LEAF_CERTIFICATE, LEAF_KEY};
 use pki_certificates::provided::Requirements;
 use pki_certificates::{Authority, Changed, Profile, SharedKeySet, SubjectAltName, Usage, identities};
 
+use crate::config::process::Replica;
 use crate::config::{Config, ConfigError, HostPort, ensure};
 use crate::context::Credentials;
 
@@ -150,7 +151,8 @@ fn input_in(directory: &Path, item: Changed, config: &Config, instance: &str) ->
             input.requirements.common_names.push(identities::FRONT_PROXY_USER.to_owned());
         }
 
-        // The supervisor's probes use these. A remote server may have another CA for its clients.
+        // The supervisor's own probes use these certificates with the local trust bundle. Other
+        // client certificates may have another CA, because a remote server verifies them.
         input.must_be_trusted = is_front_proxy
             || profile == Profile::EtcdMemberClient
             || profile.row().usages.contains(&Usage::Server);
@@ -160,32 +162,67 @@ fn input_in(directory: &Path, item: Changed, config: &Config, instance: &str) ->
 
 /// Returns the names for which the supervisor and its peers verify a certificate.
 fn verified_names(profile: Profile, config: &Config, instance: &str) -> Vec<SubjectAltName> {
-    let host = |url: Option<String>| Some(HostPort::from_https_url(&url?)?.host);
-    let etcd = config.peer(Component::Etcd);
-    let pod = etcd.service.map(|service| SubjectAltName::Dns(format!("{instance}.{}", service.0)));
-    let member = etcd.replicas.into_iter().find(|it| it.name == instance);
-
-    let mut names: Vec<_> = match profile {
+    let mut names = Vec::new();
+    match profile {
         Profile::EtcdServer => {
-            pod.or(host(member.and_then(|it| it.url))).into_iter().chain(host(etcd.url)).collect()
+            let member_host = etcd_member_host(config, instance, |member| member.url);
+            let host_for_clients = config.peer(Component::Etcd).url.as_deref().and_then(host_of);
+            names.extend(member_host);
+            names.extend(host_for_clients);
         }
-        Profile::EtcdPeer => pod.or(host(member.and_then(|it| it.peer_url))).into_iter().collect(),
+        Profile::EtcdPeer => names.extend(etcd_member_host(config, instance, |member| member.peer_url)),
         Profile::ApiserverServing => {
-            let configured = config.api_server.cert_sans.iter().map(|it| it.0.clone());
-            configured.chain([SubjectAltName::Dns("kubernetes.default.svc".to_owned())]).collect()
+            names.extend(config.api_server.cert_sans.iter().map(|it| it.0.clone()));
+            names.push(SubjectAltName::Dns("kubernetes.default.svc".to_owned()));
         }
-        Profile::ControllerManagerServing
-        | Profile::SchedulerServing
-        | Profile::CloudControllerManagerServing => Vec::new(),
-        Profile::KonnectivityTunnelServing => return vec![SubjectAltName::Dns("localhost".to_owned())],
-        _ => return Vec::new(),
-    };
+        Profile::KonnectivityTunnelServing => names.push(SubjectAltName::Dns("localhost".to_owned())),
+        _ => {}
+    }
 
-    // The supervisor probes its child at this address.
-    names.push(SubjectAltName::Ip(match config.listen_address {
+    if needs_probe_address(profile) {
+        names.push(SubjectAltName::Ip(probe_address(config.listen_address)));
+    }
+    names
+}
+
+/// Returns the host of the etcd member `instance`: its name in etcd's headless Service, or else the
+/// host of the URL that `url_of` selects from its entry in the list of replicas.
+fn etcd_member_host(
+    config: &Config,
+    instance: &str,
+    url_of: fn(Replica) -> Option<String>,
+) -> Option<SubjectAltName> {
+    let etcd = config.peer(Component::Etcd);
+    if let Some(service) = etcd.service {
+        return Some(SubjectAltName::Dns(format!("{instance}.{}", service.0)));
+    }
+
+    let member = etcd.replicas.into_iter().find(|it| it.name == instance)?;
+    host_of(&url_of(member)?)
+}
+
+fn host_of(url: &str) -> Option<SubjectAltName> {
+    Some(HostPort::from_https_url(url)?.host)
+}
+
+/// Returns whether a certificate must also name the [`probe_address`].
+fn needs_probe_address(profile: Profile) -> bool {
+    matches!(
+        profile,
+        Profile::EtcdServer
+            | Profile::EtcdPeer
+            | Profile::ApiserverServing
+            | Profile::ControllerManagerServing
+            | Profile::SchedulerServing
+            | Profile::CloudControllerManagerServing
+    )
+}
+
+/// Returns the address at which the supervisor probes a child that listens on `listen_address`.
+fn probe_address(listen_address: IpAddr) -> IpAddr {
+    match listen_address {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
         address => address,
-    }));
-    names
+    }
 }

@@ -18,8 +18,11 @@ pub(super) struct Switch {
 }
 
 impl Switch {
-    /// Returns `None` if `new` can replace `old` at once, or has no CA to switch to. `certificates` are
-    /// those in use. The switch ends before they or the old CAs expire.
+    /// Schedules the switch from the bundle `old` to the bundle `new`. It ends before the old CAs or
+    /// the `certificates` in use expire.
+    ///
+    /// Returns `None` if no switch is needed: `new` adds no CA, drops no CA, or has an overlap of
+    /// its own. An invalid bundle gets no switch either.
     pub(super) fn plan(
         old: &str,
         new: &str,
@@ -29,16 +32,18 @@ impl Switch {
     ) -> Option<Self> {
         let dropped = only_in(old, new);
         let added = only_in(new, old);
-        if added.is_empty() || (shares_a_ca(old, new) && keeps_all(old, new, certificates, now)) {
+        let has_own_overlap = shares_a_ca(old, new) && keeps_all(old, new, certificates, now);
+        if added.is_empty() || has_own_overlap {
             return None;
         }
 
         let expiry = |pem: &String| validity(pem).ok().map(|(_, end)| end);
-        let last_ca = dropped.iter().filter_map(expiry).max()?;
-        let expires = certificates.iter().filter_map(expiry).fold(last_ca, Ord::min);
+        let last_ca_expiry = dropped.iter().filter_map(expiry).max()?;
+        let deadline = certificates.iter().filter_map(expiry).fold(last_ca_expiry, Ord::min);
         // Whole seconds are easier to read in messages.
         let now = now.replace_nanosecond(0).ok()?;
-        let remaining = Duration::try_from(expires - now).unwrap_or_default();
+        // After the deadline, no time remains, and the switch ends at once.
+        let remaining = Duration::try_from(deadline - now).unwrap_or(Duration::ZERO);
 
         // A renewed CA keeps its name. Any other may be a mistake, so the operator gets time to undo it.
         let is_renewal = added.iter().all(|ca| dropped.iter().any(|it| subject(it) == subject(ca)));
@@ -58,6 +63,7 @@ impl Switch {
         )
     }
 
+    /// Returns whether `bundle` is the new bundle of this switch.
     pub(super) fn leads_to(&self, bundle: &str) -> bool {
         bundle_fingerprints(bundle.as_bytes()).is_ok_and(|it| it == self.target)
     }
@@ -66,7 +72,8 @@ impl Switch {
         (self.end - self.start).unsigned_abs()
     }
 
-    /// When the child gets certificates from the new CA. Peers can be early or late by the same time.
+    /// Returns when the child gets certificates from the new CA. The middle leaves equal margins for
+    /// peers that switch earlier and for peers that switch later.
     pub(super) fn midpoint(&self) -> OffsetDateTime {
         self.start + self.length() / 2
     }
@@ -77,6 +84,7 @@ pub(super) fn only_in(bundle: &str, other: &str) -> Vec<String> {
     pem_blocks(bundle, "CERTIFICATE").into_iter().filter(|ca| !shares_a_ca(ca, other)).collect()
 }
 
+/// Returns whether both bundles have a CA with the same key. An invalid bundle has no keys.
 pub(super) fn shares_a_ca(bundle: &str, other: &str) -> bool {
     let keys = public_keys(other).unwrap_or_default();
     public_keys(bundle).unwrap_or_default().iter().any(|key| keys.contains(key))

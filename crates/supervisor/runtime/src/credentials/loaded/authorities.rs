@@ -30,6 +30,7 @@ pub(crate) struct LoadedAuthorities {
     pub(super) issued: Vec<Authority>,
     paths: Paths,
     registry: StatusRegistry,
+    /// The fingerprints in each loaded bundle.
     trusted: RefCell<BTreeMap<Authority, Vec<String>>>,
     signers: RefCell<BTreeMap<Profile, Signers>>,
 }
@@ -175,6 +176,7 @@ impl LoadedAuthorities {
         self.signers.borrow().values().any(|it| it.in_use.len() > 1)
     }
 
+    /// Marks the bundle on disk as loaded. If it is unreadable, the previous one still counts.
     fn trust(&self, authority: Authority) {
         if let Some(trusted) = bundle_on_disk(&self.paths, authority) {
             self.trusted.borrow_mut().insert(authority, trusted);
@@ -194,6 +196,8 @@ impl LoadedAuthorities {
         }
     }
 
+    /// Reports each CA on `/statusz`. A CA from the operator's files is listed as `files/NAME`, without
+    /// signers, and only once its bundle has been read.
     fn publish(&self) {
         for (authority, _) in &self.bundles {
             let trusted = self.trusted.borrow().get(authority).cloned().unwrap_or_default();
@@ -229,7 +233,9 @@ fn reload_delay(profile: Profile, reload: ReloadBehavior) -> Option<Duration> {
         ReloadBehavior::NeedsRestart => None,
         // A new CA restarts these components, which is faster than their five-minute reload.
         ReloadBehavior::ReloadsLate if profile.is_apiserver_client() => None,
-        // kube-apiserver's kubelet client. The operator decides how long kubelets trust an old CA.
+        // Pilothouse's own clients are rebuilt after a renewal. The remaining late reloader is
+        // kube-apiserver's kubelet client. It is not awaited, because the operator decides how long
+        // kubelets trust an old CA.
         ReloadBehavior::ReloadsLate | ReloadBehavior::OwnClient => Some(Duration::ZERO),
     }
 }

@@ -65,7 +65,8 @@ impl LoadedKeys {
         self.registry.key_generation(set.name(), version.generation);
     }
 
-    /// Returns `None` if the key set is missing or was replaced during the read.
+    /// Reads the version of a key set. Returns `None` if the set is missing or was replaced during the
+    /// read.
     fn on_disk(&self, required: &RequiredKeys) -> Option<KeyVersion> {
         let generation = self.generation(required.set)?;
         let mut hasher = DefaultHasher::new();
@@ -79,6 +80,7 @@ impl LoadedKeys {
         Some(KeyVersion { generation, content: hasher.finish() })
     }
 
+    /// Reads the generation on disk. Returns `None` if its file is unreadable or invalid.
     fn generation(&self, set: SharedKeySet) -> Option<u64> {
         str::from_utf8(&self.read(set, SharedKeySet::GENERATION)?).ok()?.trim().parse().ok()
     }

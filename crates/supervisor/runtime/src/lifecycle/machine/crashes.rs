@@ -10,8 +10,11 @@ use crate::lifecycle::Timings;
 /// The recent crashes.
 #[derive(Debug)]
 pub(crate) struct Crashes {
+    /// The times of the crashes within the crash window.
     within_window: VecDeque<Duration>,
+    /// The crashes since a child last ran for a whole window. Each one doubles the backoff.
     consecutive: u32,
+    /// The state of the pseudorandom generator.
     jitter: u64,
 }
 
@@ -53,6 +56,7 @@ impl Crashes {
         let mut mixed = self.jitter;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        // The top 24 bits become the fraction.
         (mixed >> 40) as f64 / (1_u64 << 24) as f64
     }
 }

@@ -109,10 +109,10 @@ impl World {
         assert!(self.child_lives || self.fails_liveness_since.is_none(), "liveness fails without a child");
         if self.freeze == Freeze::Frozen && self.kills == 0 {
             assert!(self.state == State::Asleep && self.machine.may_wake(), "frozen without a way back");
-            assert_eq!((self.machine.probe_interval(self.now), self.machine.wakes_at()), (None, None));
+            assert_eq!((self.machine.probe_interval(self.now), self.machine.next_deadline()), (None, None));
         }
         if self.freeze == Freeze::Thawing && self.kills == 0 {
-            assert!(self.machine.wakes_at().is_some(), "a thaw without a deadline");
+            assert!(self.machine.next_deadline().is_some(), "a thaw without a deadline");
         }
     }
 
@@ -241,8 +241,8 @@ impl World {
 
     /// Advances time to `then` and fires every deadline on the way.
     fn pass_time(&mut self, then: Duration, clean_exits: CleanExits) {
-        while let Some(wakes_at) = self.machine.wakes_at().filter(|moment| *moment <= then) {
-            self.now = self.now.max(wakes_at);
+        while let Some(next_deadline) = self.machine.next_deadline().filter(|moment| *moment <= then) {
+            self.now = self.now.max(next_deadline);
             self.observe(Observation::TimePassed, clean_exits);
             if self.prompt {
                 self.settle(clean_exits);
@@ -255,8 +255,9 @@ impl World {
     fn run_to_the_end(&mut self, clean_exits: CleanExits) {
         self.settle(clean_exits);
         while self.exit.is_none() {
-            let wakes_at = self.machine.wakes_at().expect("a stopping machine must have a deadline");
-            self.pass_time(self.now.max(wakes_at), clean_exits);
+            let next_deadline =
+                self.machine.next_deadline().expect("a stopping machine must have a deadline");
+            self.pass_time(self.now.max(next_deadline), clean_exits);
             self.settle(clean_exits);
         }
     }

@@ -105,7 +105,7 @@ fn a_restart_during_the_shutdown_delay_keeps_the_deadline() {
     assert_eq!(actions.last(), Some(&Action::BeginDelay));
     actions.extend(machine.observe(4 * SECOND, healthy()));
     assert!(states(&actions).iter().all(|state| *state == State::Draining), "{actions:?}");
-    assert_eq!(machine.wakes_at(), Some(SECOND + Timings::default().max_shutdown_delay));
+    assert_eq!(machine.next_deadline(), Some(SECOND + Timings::default().max_shutdown_delay));
 
     machine.observe(5 * SECOND, Observation::DelayFinished);
     assert_eq!(exit_code(&exit_child(&mut machine, 5 * SECOND, ChildExit::Exited(0))), Some(0));
@@ -129,7 +129,7 @@ fn a_crashed_child_is_restarted_only_before_sigterm() {
     delaying.observe(SECOND, Observation::StopRequested);
     delaying.observe(2 * SECOND, killed.clone());
     assert_eq!(delaying.observe(2 * SECOND, Observation::CleanedUp).last(), Some(&Action::Prepare));
-    assert_eq!(delaying.wakes_at(), Some(SECOND + Timings::default().max_shutdown_delay));
+    assert_eq!(delaying.next_deadline(), Some(SECOND + Timings::default().max_shutdown_delay));
 
     let mut released = draining(SECOND);
     released.observe(2 * SECOND, killed);
@@ -180,9 +180,9 @@ fn only_a_clean_exit_after_a_stop_gives_exit_code_zero() {
 fn the_shutdown_delay_and_the_shutdown_time_out() {
     let mut machine = running();
     machine.observe(SECOND, Observation::StopRequested);
-    assert_eq!(machine.wakes_at(), Some(31 * SECOND));
+    assert_eq!(machine.next_deadline(), Some(31 * SECOND));
     assert!(machine.observe(31 * SECOND, Observation::TimePassed).contains(&Action::SendTerminate));
-    assert_eq!(machine.wakes_at(), Some(91 * SECOND));
+    assert_eq!(machine.next_deadline(), Some(91 * SECOND));
     assert_eq!(machine.observe(90 * SECOND, Observation::TimePassed), [], "too early");
     assert!(machine.observe(91 * SECOND, Observation::TimePassed).contains(&Action::SendKill));
 }
@@ -192,7 +192,7 @@ fn a_child_that_outlives_sigkill_fails_liveness_until_it_is_gone() {
     let killed = || {
         let mut machine = draining(SECOND);
         assert!(machine.observe(61 * SECOND, Observation::TimePassed).contains(&Action::SendKill));
-        assert_eq!(machine.wakes_at(), Some(121 * SECOND));
+        assert_eq!(machine.next_deadline(), Some(121 * SECOND));
         machine
     };
     let mut gone_in_time = killed();
@@ -201,7 +201,7 @@ fn a_child_that_outlives_sigkill_fails_liveness_until_it_is_gone() {
 
     let mut machine = killed();
     assert_eq!(machine.observe(121 * SECOND, Observation::TimePassed), [Action::FailLiveness(60 * SECOND)]);
-    assert_eq!(machine.wakes_at(), None, "liveness fails once, and there is no further deadline");
+    assert_eq!(machine.next_deadline(), None, "liveness fails once, and there is no further deadline");
     let actions = exit_child(&mut machine, 500 * SECOND, ChildExit::Signaled(9));
     assert_eq!(actions[0], Action::RestoreLiveness);
     assert_eq!(exit_code(&actions), Some(137));
@@ -210,7 +210,7 @@ fn a_child_that_outlives_sigkill_fails_liveness_until_it_is_gone() {
     for second in 2..=32 {
         hung.observe(second * SECOND, Observation::ProbeTimedOut);
     }
-    assert_eq!(hung.wakes_at(), Some(92 * SECOND));
+    assert_eq!(hung.next_deadline(), Some(92 * SECOND));
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn a_restart_is_postponed_after_the_maximum_delay_and_can_be_requested_again() {
     unready.observe(SECOND, Observation::RestartRequested("new trust".into()));
     let actions = unready.observe(31 * SECOND, Observation::TimePassed);
     assert_eq!(states(&actions), [State::Starting], "the child was never ready");
-    assert_eq!(unready.wakes_at(), Some(271 * SECOND), "the startup timeout starts again");
+    assert_eq!(unready.next_deadline(), Some(271 * SECOND), "the startup timeout starts again");
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn a_stop_during_a_delayed_restart_gets_its_own_deadline() {
     let mut machine = running();
     machine.observe(SECOND, Observation::RestartRequested("new trust".into()));
     assert_eq!(states(&machine.observe(30 * SECOND, Observation::StopRequested)), [State::Draining]);
-    assert_eq!(machine.wakes_at(), Some(60 * SECOND));
+    assert_eq!(machine.next_deadline(), Some(60 * SECOND));
     assert!(machine.observe(60 * SECOND, Observation::TimePassed).contains(&Action::SendTerminate));
 }
 
@@ -313,7 +313,7 @@ fn an_unexpected_exit_with_code_zero_is_a_crash() {
         }
 
         assert_eq!(states(&actions), [State::Restarting]);
-        now = machine.wakes_at().unwrap();
+        now = machine.next_deadline().unwrap();
         let actions = machine.observe(now, Observation::TimePassed);
         assert_eq!(actions.last(), Some(&Action::Prepare));
         machine.observe(now, Observation::Prepared);
@@ -333,7 +333,7 @@ fn the_backoff_elapses_during_cleanup() {
 fn cleanup_at_a_stop_may_use_the_rest_of_the_shutdown_timeout() {
     let abandoned = |mut machine: Machine, ended: u32, at: u32| {
         machine.observe(ended * SECOND, Observation::ChildExited(ChildExit::Exited(0)));
-        assert_eq!(machine.wakes_at(), Some(at * SECOND));
+        assert_eq!(machine.next_deadline(), Some(at * SECOND));
         let actions = machine.observe(at * SECOND, Observation::TimePassed);
         assert_eq!(actions[0], Action::CancelCleanup);
         actions
@@ -414,7 +414,7 @@ fn a_slow_start_is_not_interrupted_while_the_child_is_alive() {
     for minute in 1..=60 {
         assert_eq!(machine.observe(60 * minute * SECOND, alive_but_unready()), []);
     }
-    assert_eq!(machine.wakes_at(), Some(3840 * SECOND));
+    assert_eq!(machine.next_deadline(), Some(3840 * SECOND));
     assert_eq!(machine.observe(3839 * SECOND, Observation::ProbeTimedOut), []);
     assert!(machine.observe(3840 * SECOND, Observation::TimePassed).contains(&Action::SendKill));
 }
@@ -482,7 +482,7 @@ fn sleep_is_no_crash_and_lasts_until_a_wake() {
         let actions = machine.observe(SECOND, Observation::SleepRequested("idle".into()));
         assert!(actions.contains(&Action::SendTerminate), "{actions:?}");
         assert_eq!(states(&exit_child(&mut machine, SECOND, ChildExit::Exited(0))), [State::Asleep]);
-        assert_eq!(machine.wakes_at(), None);
+        assert_eq!(machine.next_deadline(), None);
         let actions = machine.observe(SECOND, Observation::WakeRequested("a client".into()));
         assert_eq!(actions.last(), Some(&Action::Prepare));
         machine.observe(SECOND, Observation::Prepared);

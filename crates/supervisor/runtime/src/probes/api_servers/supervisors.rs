@@ -41,7 +41,8 @@ impl ApiServerSupervisors {
         self.client.summary(&self.url(server).await?).await.ok()
     }
 
-    /// Returns whether a supervisor reports that its API server is ready, even if it is slow.
+    /// Returns whether a supervisor reports that its API server is ready, even if it is slow. A failed
+    /// lookup or a late answer counts as no.
     pub async fn any_is_serving(&self) -> bool {
         let mut urls = Vec::new();
         for server in self.servers.list().await.unwrap_or_default() {
@@ -63,14 +64,20 @@ impl ApiServerSupervisors {
         timeout(2 * TIMEOUT, query).await == Ok(true)
     }
 
-    async fn url(&self, server: &ApiServer) -> Option<String> {
-        let index = match (&self.servers, server) {
+    /// Returns the health port of `server`'s supervisor: its own in the list, or the one that all share.
+    fn port(&self, server: &ApiServer) -> Option<u16> {
+        match (&self.servers, server) {
             (ServingApiServers::Listed(urls), ApiServer::At(url)) if self.ports.len() > 1 => {
-                urls.iter().position(|listed| listed == url)?
+                let index = urls.iter().position(|listed| listed == url)?;
+                self.ports.get(index).copied()
             }
-            _ => 0,
-        };
-        let port = *self.ports.get(index)?;
+            _ => self.ports.first().copied(),
+        }
+    }
+
+    /// Returns the URL of `server`'s supervisor, or `None` if its port or address is unknown.
+    async fn url(&self, server: &ApiServer) -> Option<String> {
+        let port = self.port(server)?;
         let ip = server.address().await.ok()?.ip();
         Some(format!("http://{}", SocketAddr::new(ip, port)))
     }

@@ -55,9 +55,10 @@ impl ServingApiServers {
         self.query_all(&[], |server| query(server, front_proxy.clone(), timeout)).await
     }
 
-    /// Queries only ready API servers. The others count as unresponsive, and so do the `lost`
-    /// addresses, which are skipped: a starting API server can accept a connection two seconds
-    /// before it responds.
+    /// Queries the versions of the ready API servers. The others count as unresponsive.
+    ///
+    /// The `lost` addresses count as unresponsive without a query, because a starting API server can
+    /// accept a connection two seconds before it responds.
     ///
     /// The `supervisors` are asked first, because the hosted cluster's RBAC may deny /version.
     pub async fn versions_of_ready(
@@ -71,6 +72,8 @@ impl ServingApiServers {
         self.query_all(lost, query).await
     }
 
+    /// Runs `query` for each API server that is not `lost`. A server for which it returns `None` counts
+    /// as unresponsive. One invalid version fails the whole call.
     async fn query_all<F: Future<Output = Option<Queried>> + Send + 'static>(
         &self,
         lost: &[SocketAddr],
@@ -101,6 +104,8 @@ impl ServingApiServers {
 /// The version that one API server reported.
 type Queried = Result<Release, VersionQueryError>;
 
+/// Returns the version from the server's supervisor, or else from the server itself. Returns `None` if
+/// the server is not ready or does not respond.
 async fn version_if_ready(
     server: ApiServer,
     supervisors: ApiServerSupervisors,
@@ -126,7 +131,7 @@ async fn succeed(request: RequestBuilder) -> Option<reqwest::Response> {
     request.send().await.ok().filter(|response| response.status().is_success())
 }
 
-/// Returns `None` if the API server does not respond.
+/// Sends a request for /version. Returns `None` unless the response is a version document.
 async fn version(request: RequestBuilder, server: &ApiServer) -> Option<Queried> {
     let response = succeed(request).await?;
     let body = crate::probes::body::beginning(response).await.ok()?;

@@ -18,6 +18,7 @@ const CONFIRMATIONS: u8 = 3;
 /// The result of the latest garbage collection.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Heap {
+    /// The number of collections so far, which identifies this one.
     collection: u64,
     live_bytes: u64,
 }
@@ -26,8 +27,9 @@ impl Heap {
     pub(super) fn parse(metrics: &str) -> Option<Self> {
         let [collection, live, allocated, goal] = METRICS.map(|prefix| value_of(prefix, metrics));
 
-        // etcd and konnectivity do not export their live heap. Go's goal is 1.25 to 2 times that heap
-        // with the presets' GOGC, and does not grow with garbage.
+        // etcd and konnectivity do not export their live heap. It is estimated as two thirds of Go's
+        // goal for the next collection, and at most the allocated heap. The goal is 1.25 to 2 times
+        // the live heap with the presets' GOGC, and does not grow with garbage.
         let live_bytes = live.or_else(|| Some(allocated?.min(goal? / 3 * 2)))?;
         Some(Self { collection: collection?, live_bytes })
     }
@@ -37,6 +39,7 @@ impl Heap {
 #[derive(Debug, Default)]
 pub(super) struct Pressure {
     latest: Heap,
+    /// How many collections in a row have found a large heap.
     high_collections: u8,
 }
 
@@ -56,7 +59,8 @@ impl Pressure {
         self.latest = heap;
     }
 
-    /// Returns the percentage to warn of. It is rounded, because each new message is logged.
+    /// Returns the percentage to warn of, or `None` if no warning is due. It is rounded to tens, because
+    /// each new message is logged.
     pub(super) fn warning(&self, limit: u64) -> Option<u64> {
         let share = percent(self.latest.live_bytes, limit).saturating_add(5) / 10 * 10;
         (self.high_collections >= CONFIRMATIONS).then_some(share)

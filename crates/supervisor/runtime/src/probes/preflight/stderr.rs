@@ -14,6 +14,7 @@ const ERROR_PHRASES: [&str; 8] = [
 
 /// Returns the error message without log prefixes, truncated to 300 characters.
 pub(crate) fn error_message(stderr: &str) -> String {
+    // The first line with a known phrase is the error. Without one, the last line is taken.
     let marked = stderr.lines().find(|line| ERROR_PHRASES.iter().any(|mark| line.contains(mark)));
     let line =
         marked.or_else(|| stderr.lines().rfind(|line| !line.trim().is_empty())).unwrap_or("no message");

@@ -21,7 +21,9 @@ impl UpstreamBinary {
     ) -> Result<Validated, BinaryError> {
         // Most binaries have the default version. Guessing it saves one run, about 80 ms per start.
         let default = KubernetesVersion::DEFAULT;
-        let guess = render(default.emulating(emulated).unwrap_or(default)).map_err(BinaryError::Argument)?;
+        // An emulation that does not fit the default may still fit the binary. That is checked below.
+        let guessed_version = default.emulating(emulated).unwrap_or(default);
+        let guess = render(guessed_version).map_err(BinaryError::Argument)?;
         if let Some(validated) = self.cached(&guess) {
             return Ok(validated);
         }

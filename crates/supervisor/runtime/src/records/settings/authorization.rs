@@ -26,7 +26,9 @@ pub fn check_authorizers(arguments: &[String], file: Option<&[u8]>) -> Result<()
         _ => ("mode", flag_entries(arguments, "authorization-mode").unwrap_or_default()),
     };
 
-    if authorizers.is_empty() || authorizers.iter().any(|it| it == "Node" || it == "AlwaysAllow") {
+    // Without authorizers, the operator has either kept the default or given an invalid value.
+    let admits_kubelets = authorizers.iter().any(|it| it == "Node" || it == "AlwaysAllow");
+    if authorizers.is_empty() || admits_kubelets {
         return Ok(());
     }
     Err(RejectedChange {

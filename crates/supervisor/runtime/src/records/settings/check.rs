@@ -58,7 +58,8 @@ impl SettingsCheck {
         let record: Option<SettingsRecord> = context.management.store(location)?;
         let Some(record) = record else { return Ok(None) };
 
-        // On one machine, the directory outlives a change of the values.
+        // On one machine, the runtime directory outlives a change of the values. A marker there would
+        // let the new values skip the check.
         let marker = if record.is_remote() {
             Some(context.paths.runtime_directory().join("settings-accepted"))
         } else {

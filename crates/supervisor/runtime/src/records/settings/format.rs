@@ -52,7 +52,8 @@ pub struct RecordedSettings {
 pub struct RecordedProtection {
     /// What is protected.
     pub value: Protection,
-    /// The time of the last change, in seconds since the Unix epoch. A consent is valid for only one.
+    /// The time of the last change, in seconds since the Unix epoch. The ID of a consent includes
+    /// this time, so the consent stops matching after the next change.
     pub since: i64,
     /// The value before that change, if one was recorded.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -163,6 +164,7 @@ impl ApiServerSettings {
             resources_in_other_etcd: overridden.filter(|name| *name != EVENTS).map(str::to_owned).collect(),
             token_issuer: issuers.first().cloned().unwrap_or_default(),
             retiring_issuers: BTreeMap::new(),
+            // Without `--api-audiences`, kube-apiserver uses the issuers as audiences.
             token_audiences: if audiences.is_empty() { issuers.clone() } else { audiences },
             kms: encryption.plugin().map(|plugin| KmsSettings {
                 name: plugin.name.clone(),
@@ -186,9 +188,10 @@ impl ApiServerSettings {
 }
 
 impl RecordedSettings {
-    /// Stores the settings of an API server that has become ready.
+    /// Stores the settings of an API server that has become ready. If it has another token issuer,
+    /// the previous one retires for `TOKEN_RENEWAL`.
     pub fn record_api_server(&mut self, mut settings: ApiServerSettings, now: OffsetDateTime) {
-        // Without nodes, no Pod has a token.
+        // Without nodes, no Pod has a token, so a previous issuer can be dropped at once.
         if self.nodes.is_some()
             && let Some(previous) = &self.api_server
         {
@@ -218,14 +221,15 @@ impl RecordedSettings {
         Some(Self { backup_id: None, ..self.clone() })
     }
 
-    /// Adds the settings with which an API server has run.
+    /// Rebuilds the API servers' part of a missing record from the values with which one has run.
+    /// The part is marked as `unverified`.
     pub fn assume_api_server(&mut self, config: &Config, arguments: &[String]) {
         self.api_server =
             Some(ApiServerSettings { unverified: true, ..ApiServerSettings::of(config, arguments) });
     }
 
-    /// Adds the settings with which cluster-bootstrap has run. They count as used by nodes until
-    /// cluster-bootstrap has listed the Nodes.
+    /// Rebuilds the nodes' part of a missing record from the values with which cluster-bootstrap
+    /// has run. They count as used by nodes until cluster-bootstrap has listed the Nodes.
     pub fn assume_nodes(&mut self, config: &Config) {
         let address = config.nodes.join_address.as_ref().or(config.advertise.join.address.as_ref());
         let join_address = address.map(ToString::to_string);

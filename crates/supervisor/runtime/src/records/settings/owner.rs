@@ -35,6 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(120);
 /// Eager polling with a longer timeout for each attempt. Creating the record takes four requests of
 /// up to 5 s each.
 const PACE: Pace = Pace { probe_timeout: Duration::from_secs(25), ..Pace::EAGER };
+/// The components from whose Pods a missing record is rebuilt.
 const SOURCES: [Component; 3] =
     [Component::KubeApiserver, Component::ClusterBootstrap, Component::CloudControllerManager];
 
@@ -45,9 +46,24 @@ pub struct SettingsOwner {
     config: Box<Config>,
     registry: StatusRegistry,
     /// `None` on one machine, where `pilothouse up` creates the record.
-    release: Option<(ManagementApi, ReleaseObjects)>,
+    release: Option<ReleaseAccess>,
     node_hosts: watch::Sender<Vec<SubjectAltName>>,
+    /// The record as it was last found. It is empty before the first read, and outlasts a deletion.
     last_read: RefCell<RecordedSettings>,
+}
+
+/// Whether an API server has been ready with the values of this process.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Values {
+    Untried,
+    HaveWorked,
+}
+
+/// What is needed to list the Pods of the release.
+#[derive(Debug)]
+struct ReleaseAccess {
+    api: ManagementApi,
+    objects: ReleaseObjects,
 }
 
 impl SettingsOwner {
@@ -58,7 +74,7 @@ impl SettingsOwner {
         let Some(record) = management.store(config.state.settings_record.as_ref())? else { return Ok(None) };
         let record = SettingsWriter::new(record, registry.clone());
         let release = match &config.management.release {
-            Some(name) => Some((management.api()?, ReleaseObjects::of(name))),
+            Some(name) => Some(ReleaseAccess { api: management.api()?, objects: ReleaseObjects::of(name) }),
             None => None,
         };
 
@@ -94,6 +110,8 @@ impl SettingsOwner {
         self.last_read.borrow().enforce(&self.config, OffsetDateTime::now_utc())
     }
 
+    /// Sets a problem for each protection that the values reduce without consent, and clears the
+    /// others.
     fn report_protections(&self, recorded: &RecordedSettings) {
         let mut removed = recorded.removed_protections(&self.config, OffsetDateTime::now_utc());
         for key in protections::given(&self.config).into_keys() {
@@ -103,29 +121,34 @@ impl SettingsOwner {
         }
     }
 
-    /// Records the protections once. An old replica must not add again what a new one has removed.
+    /// Records the protections. This happens only once per process, so that an old replica does not
+    /// add again what a new one has removed.
     ///
-    /// In a release, the values count as having worked once an API server with them is ready.
+    /// In a release, it takes two writes. The second waits until an API server with the newest
+    /// template is ready, which shows that the values work.
     async fn record_protections(&self) {
         let mut backoff = Backoff::growing(Duration::from_secs(1), Duration::from_secs(20), 1.2);
-        if let Some((api, objects)) = &self.release {
-            self.write_protections(false).await;
+        if let Some(ReleaseAccess { api, objects }) = &self.release {
+            self.write_protections(Values::Untried).await;
             let servers = selector(objects, &[Component::KubeApiserver]);
             let mut newest = NewestTemplate::default();
             while !list::<Pod>(api, &servers).await.is_ok_and(|pods| newest.works(&pods)) {
                 tokio::time::sleep(backoff.next_delay()).await;
             }
         }
-        self.write_protections(true).await;
+        self.write_protections(Values::HaveWorked).await;
     }
 
-    async fn write_protections(&self, have_worked: bool) {
+    /// Updates the protections in an existing record, and retries until that succeeds.
+    async fn write_protections(&self, values: Values) {
+        let have_worked = values == Values::HaveWorked;
         let Config { restore, import, .. } = &*self.config;
-        let may_lack_keys = !have_worked && (restore.url.is_some() || import.secret_name.is_some());
+        let may_await_restore = !have_worked && (restore.url.is_some() || import.secret_name.is_some());
+        // Returns the record to write, or `None` to skip the write.
         let update = |stored: Option<RecordedSettings>| {
             let stored = stored?;
-            // A restore fills only an empty record.
-            if may_lack_keys && stored == RecordedSettings::default() {
+            // A restore fills only an empty record, so leave it empty until then.
+            if may_await_restore && stored == RecordedSettings::default() {
                 return None;
             }
 
@@ -183,7 +206,8 @@ impl SettingsOwner {
         }
     }
 
-    /// The error is a status message.
+    /// Reads the record and reports its problems. In a release, it creates a missing record from
+    /// the ready Pods. The error is a status message.
     async fn read_or_create(&self) -> Result<(), String> {
         if let Some(recorded) = self.record.read().await.map_err(|error| error_chain(&error))? {
             self.record.clear_problem();
@@ -194,7 +218,7 @@ impl SettingsOwner {
             return Ok(());
         }
 
-        let Some((api, objects)) = &self.release else { return Ok(()) };
+        let Some(ReleaseAccess { api, objects }) = &self.release else { return Ok(()) };
         let pods = match list::<Pod>(api, &selector(objects, &SOURCES)).await {
             Ok(pods) => pods,
             Err(error) => {
@@ -206,8 +230,9 @@ impl SettingsOwner {
         // The Pods' arguments do not have these parts, so they come from the deleted record.
         let RecordedSettings { protections, admin_kubeconfig, .. } = self.last_read.borrow().clone();
         let mut running = RecordedSettings { protections, admin_kubeconfig, ..running_settings(pods) };
-        if running.api_server.is_some() {
-            running.record_protections(&self.config, true, OffsetDateTime::now_utc());
+        let have_worked = running.api_server.is_some();
+        if have_worked {
+            running.record_protections(&self.config, have_worked, OffsetDateTime::now_utc());
         }
         self.publish_hosts(&running);
 
@@ -251,7 +276,8 @@ impl Template {
 struct NewestTemplate(Option<Template>);
 
 impl NewestTemplate {
-    /// Returns whether a Pod with that template is ready.
+    /// Notes the newest template among `pods`, and returns whether a Pod with the newest template
+    /// ever seen is ready.
     fn works(&mut self, pods: &[Pod]) -> bool {
         self.0 = pods.iter().map(Template::of).chain(self.0.take()).max();
         let Some(newest) = &self.0 else { return false };

@@ -16,12 +16,16 @@ use crate::config::{Config, Loss, Period, Protection};
 pub(super) const KEEP_STATE: &str = "keepStateOnUninstall";
 pub(super) const BACKUP_RETENTION: &str = "backup.retention";
 const KEY_RETENTION: &str = "certificateAuthority.rotation.encryptionKeyRetention";
-/// The values by which Pilothouse itself deletes something. The recorded value applies until the consent.
+/// The protections by which Pilothouse itself decides to delete something. For these, the recorded
+/// value stays in effect until the operator consents to the reduction.
 const ENFORCED: [&str; 3] = [KEEP_STATE, BACKUP_RETENTION, KEY_RETENTION];
 /// For how many seconds a longer retention can be reverted without consent. The chart has the same number.
 const REVERT_PERIOD: i64 = 86_400;
+/// The number of the admin kubeconfig before any revocation. The record omits it.
+const FIRST_ADMIN_KUBECONFIG: u64 = 1;
 
-/// Returns the protections of `config`. It says nothing about a key that is missing.
+/// Returns the protections that `config` states, by key. A key that is missing here is unknown and
+/// not switched off, so its recorded value stays.
 pub(super) fn given(config: &Config) -> BTreeMap<&str, Protection> {
     // `pilothouse up` and custom charts have only these three protections.
     let mut all = BTreeMap::from([(KEY_RETENTION, Seconds(config.encryption_key_retention().as_secs()))]);
@@ -70,6 +74,7 @@ impl RecordedSettings {
         let loss = self.lost_protection(key, new)?;
         let RecordedProtection { since, previous, .. } = *self.protections.get(key)?;
 
+        // Undoing a recent increase deletes only what would have expired without the increase.
         let is_timely_revert =
             previous == Some(new) && now.unix_timestamp().saturating_sub(since) < REVERT_PERIOD;
         if is_timely_revert {
@@ -108,19 +113,28 @@ impl RecordedSettings {
 
     /// Stores the protections of `config`, except for reductions without consent.
     ///
-    /// Until the values `have_worked`, only enforced protections are added. The revert of an audit log with
-    /// invalid rules therefore needs no consent.
+    /// `have_worked` says whether an API server has been ready with these values. Until then, a new
+    /// protection is added only if it is one of `ENFORCED`. Otherwise the revert of a change that
+    /// never worked, such as an audit log with invalid rules, would need consent.
     pub fn record_protections(&mut self, config: &Config, have_worked: bool, now: OffsetDateTime) {
         for (key, value) in given(config) {
-            let is_due = have_worked || ENFORCED.contains(&key) || self.lost_protection(key, value).is_some();
+            let is_reduction = self.lost_protection(key, value).is_some();
+            let is_due = have_worked || ENFORCED.contains(&key) || is_reduction;
             if is_due && self.rejection(key, value, config, now).is_none() {
                 self.store_protection(key, value, now);
             }
         }
 
-        // The trust ConfigMap also has this number, but an uninstall deletes it.
+        self.record_admin_kubeconfig(config);
+    }
+
+    /// Keeps the highest number of a release's admin kubeconfig, so that lower values cannot undo a
+    /// revocation. The trust ConfigMap also has this number, but an uninstall deletes it.
+    fn record_admin_kubeconfig(&mut self, config: &Config) {
         let number = config.certificate_authority.rotation.admin_kubeconfig;
-        if config.management.release.is_some() && number > self.admin_kubeconfig.unwrap_or(1) {
+        if config.management.release.is_some()
+            && number > self.admin_kubeconfig.unwrap_or(FIRST_ADMIN_KUBECONFIG)
+        {
             self.admin_kubeconfig = Some(number);
         }
     }
@@ -135,6 +149,7 @@ impl RecordedSettings {
         let since = now.unix_timestamp().max(old.map_or(0, |it| it.since.wrapping_add(1)));
         let previous = old.map(|it| it.value);
         match value {
+            // These values protect nothing, so no later value can be a loss.
             Seconds(0) | Enabled(false) => self.protections.remove(key),
             _ => self.protections.insert(key.to_owned(), RecordedProtection { value, since, previous }),
         };
@@ -149,18 +164,20 @@ impl RecordedSettings {
 
         let rotation = &mut enforced.certificate_authority.rotation;
         if removed.contains_key(KEY_RETENTION) {
-            rotation.encryption_key_retention = Some(Period(self.duration(KEY_RETENTION)));
+            rotation.encryption_key_retention = Some(Period(self.recorded_retention(KEY_RETENTION)));
         }
-        rotation.admin_kubeconfig = rotation.admin_kubeconfig.max(self.admin_kubeconfig.unwrap_or(1));
+        rotation.admin_kubeconfig =
+            rotation.admin_kubeconfig.max(self.admin_kubeconfig.unwrap_or(FIRST_ADMIN_KUBECONFIG));
         enforced
     }
 
     /// Returns the time for which backups must be kept, even if `backup.retention` is shorter.
     pub fn backup_retention(&self) -> Duration {
-        self.duration(BACKUP_RETENTION)
+        self.recorded_retention(BACKUP_RETENTION)
     }
 
-    fn duration(&self, key: &str) -> Duration {
+    /// Returns the recorded retention time of `key`. Without one, it is zero: nothing has to be kept.
+    fn recorded_retention(&self, key: &str) -> Duration {
         match self.protections.get(key).map(|it| &it.value) {
             Some(Seconds(seconds)) => Duration::from_secs(*seconds),
             _ => Duration::ZERO,

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use supervisor_flags::flag_value;
 use time::OffsetDateTime;
 
-use super::format::{ApiServerSettings, RecordedSettings};
+use super::format::{ApiServerSettings, NodeSettings, RecordedSettings};
 use super::protections::{self, BACKUP_RETENTION, KEEP_STATE};
 use super::rules::{RejectedChange, Setting, is_configured};
 use crate::config::{Config, Document, Loss};
@@ -23,7 +23,8 @@ impl RecordedSettings {
     pub(super) fn combine(mut newest: Self, at_target: Self) -> Self {
         match (&mut newest.api_server, &at_target.api_server) {
             (Some(current), Some(earlier)) => current.kms.clone_from(&earlier.kms),
-            // This part never leaves a record, so the newest record was lost or damaged.
+            // `api_server` is never removed from a record. If only the earlier record has it, the
+            // newest one was lost or damaged.
             (None, Some(_)) => newest = at_target,
             (_, None) => {}
         }
@@ -73,7 +74,16 @@ struct Review {
     remedies: Vec<String>,
 }
 
+/// A value that removes a difference.
+struct Correction {
+    /// The path of the value, such as `network.dnsDomain`.
+    key: &'static str,
+    value: Value,
+}
+
 impl Review {
+    /// Notes a difference in `setting` together with its remedy, unless `acceptedChanges` ignores
+    /// it.
     fn check_setting(&mut self, setting: Setting, now: OffsetDateTime) {
         let arguments = match setting {
             Setting::CloudClusterName => &self.config.cloud_controller_manager.extra_args,
@@ -81,7 +91,8 @@ impl Review {
         };
         let Err(rejected) = self.record.check_setting(setting, &self.config, arguments, now) else { return };
 
-        // The message has the recorded value, so an entry that stays in a values file ignores no other value.
+        // The ID hashes the message, which contains the recorded value. An entry that stays in a
+        // values file therefore cannot ignore a different value later.
         let id = format!("{}-{:.8}", name(setting), sha256_hex(rejected.message.as_bytes()));
         if self.config.accepted_changes.allows(Loss::RecordedSetting, &id) {
             self.ignore(setting);
@@ -90,7 +101,7 @@ impl Review {
 
         self.entries.push(Loss::RecordedSetting.entry(&id));
         match self.correct(setting) {
-            Some((key, value)) => {
+            Some(Correction { key, value }) => {
                 self.values.set(key, value);
             }
             None => self.remedies.push(rejected.remedy),
@@ -98,8 +109,9 @@ impl Review {
         self.differences.push(rejected.message);
     }
 
-    /// Returns a key and a value that the record accepts, or `None` if the operator has to supply it.
-    fn correct(&mut self, setting: Setting) -> Option<(&'static str, Value)> {
+    /// Returns a value that the record accepts, or `None` if the operator has to supply it. If
+    /// later checks depend on the value, it is also applied to `self.config`.
+    fn correct(&mut self, setting: Setting) -> Option<Correction> {
         let api_server = self.record.api_server.as_ref();
         let nodes = self.record.nodes.as_ref();
         let given = &mut self.config.api_server;
@@ -108,16 +120,18 @@ impl Review {
             Setting::ServiceSubnets => {
                 let subnets = &api_server?.service_subnets;
                 self.config.network.service_subnets.clone_from(subnets);
-                ("network.serviceSubnets", json!(subnets))
+                Correction { key: "network.serviceSubnets", value: json!(subnets) }
             }
-            Setting::DnsDomain => ("network.dnsDomain", json!(nodes?.dns_domain)),
-            Setting::PodSubnets => ("network.podSubnets", json!(nodes?.configured_pod_subnets)),
+            Setting::DnsDomain => Correction { key: "network.dnsDomain", value: json!(nodes?.dns_domain) },
+            Setting::PodSubnets => {
+                Correction { key: "network.podSubnets", value: json!(nodes?.configured_pod_subnets) }
+            }
             Setting::CloudClusterName => {
                 // The flag overrides the value. The provider's other arguments may hold credentials.
                 if flag_value(&self.config.cloud_controller_manager.extra_args, "cluster-name").is_some() {
                     return None;
                 }
-                ("clusterName", json!(self.record.cloud_cluster_name))
+                Correction { key: "clusterName", value: json!(self.record.cloud_cluster_name) }
             }
             Setting::EtcdPrefix => set_flag(&mut given.extra_args, "etcd-prefix", &api_server?.etcd_prefix)?,
             // The other etcd is not part of the backup, and its URLs are not recorded.
@@ -131,7 +145,10 @@ impl Review {
                     }
                 }
                 given.service_account_issuers = issuers;
-                ("apiServer.serviceAccountIssuers", json!(given.service_account_issuers))
+                Correction {
+                    key: "apiServer.serviceAccountIssuers",
+                    value: json!(given.service_account_issuers),
+                }
             }
             Setting::Audiences => {
                 set_flag(&mut given.extra_args, "api-audiences", &api_server?.token_audiences.join(","))?
@@ -141,7 +158,10 @@ impl Review {
                 let mut resources = kms.resources.clone();
                 resources.extend(given.encryption.resources.iter().map(|resource| resource.0.to_string()));
                 let plugin = json!({"mode": "Encrypt", "name": kms.name});
-                ("apiServer.encryption", json!({"kms": plugin, "resources": resources}))
+                Correction {
+                    key: "apiServer.encryption",
+                    value: json!({"kms": plugin, "resources": resources}),
+                }
             }
         })
     }
@@ -154,6 +174,7 @@ impl Review {
             (Setting::DnsDomain, _, Some(nodes)) => {
                 nodes.dns_domain.clone_from(&self.config.network.dns_domain);
             }
+            // An empty list of subnets in use accepts any subnets.
             (Setting::PodSubnets, _, Some(nodes)) => nodes.pod_subnets.clear(),
             (Setting::ServiceSubnets, Some(recorded), _) => recorded.service_subnets.clear(),
             (Setting::EtcdPrefix, Some(recorded), _) => recorded.etcd_prefix = given.etcd_prefix,
@@ -173,8 +194,9 @@ impl Review {
         }
     }
 
-    /// A running control plane keeps serving at an address that leaves the values. A new one has no
-    /// Service or route for it.
+    /// Notes a difference for each address that nodes use and the values do not name. A running
+    /// control plane would keep serving at such an address, but a new one has no Service or route
+    /// for it.
     fn check_addresses(&mut self) {
         let Some(nodes) = &mut self.record.nodes else { return };
         let given = &self.config.api_server;
@@ -182,16 +204,14 @@ impl Review {
         let names: Vec<String> = given.cert_sans.iter().map(|name| name.0.to_string()).collect();
         let is_lost = |address: &String| !offered.contains(address) && !is_configured(address, &names);
 
-        // cluster-bootstrap would give this address to each Node without an annotation.
+        // Forget a lost join address, or cluster-bootstrap would give it to each Node that has no
+        // address annotation.
         nodes.join_address.take_if(|address| is_lost(address));
 
         let mut external = given.external_addresses.clone();
         for address in nodes.addresses.clone().into_iter().filter(is_lost) {
             if self.config.accepted_changes.allows(Loss::RecordedSetting, &address) {
-                nodes.addresses.remove(&address);
-                for used in nodes.inventory.joined.values_mut().chain(nodes.inventory.awaited.values_mut()) {
-                    used.take_if(|it| *it == address);
-                }
+                forget_address(nodes, &address);
             } else {
                 self.differences
                     .push(format!("nodes reach the API at {address}, which the values do not name"));
@@ -202,7 +222,9 @@ impl Review {
         }
     }
 
-    /// The restored data must not be served with fewer protections than it had.
+    /// Notes a difference for each protection that the values reduce, because the restored data
+    /// must not be served with fewer protections than it had. One entry of `acceptedChanges` covers
+    /// all.
     fn check_protections(&mut self) {
         // The new control plane has no state yet that an uninstall could delete.
         self.record.protections.remove(KEEP_STATE);
@@ -251,6 +273,14 @@ impl Review {
     }
 }
 
+/// Removes `address` from the record. The nodes that used it stay, with an unknown address.
+fn forget_address(nodes: &mut NodeSettings, address: &str) {
+    nodes.addresses.remove(address);
+    for used in nodes.inventory.joined.values_mut().chain(nodes.inventory.awaited.values_mut()) {
+        used.take_if(|it| it.as_str() == address);
+    }
+}
+
 /// Returns the name of a setting in `acceptedChanges`.
 fn name(setting: Setting) -> &'static str {
     match setting {
@@ -270,12 +300,12 @@ fn name(setting: Setting) -> &'static str {
 ///
 /// Returns `None` if the operator has other arguments. They may hold credentials, and a long list would not
 /// fit into a status message.
-fn set_flag(arguments: &mut Vec<String>, flag: &str, value: &str) -> Option<(&'static str, Value)> {
+fn set_flag(arguments: &mut Vec<String>, flag: &str, value: &str) -> Option<Correction> {
     let sets = |argument: &str, flag: &str| argument.starts_with(&format!("--{flag}="));
     if !arguments.iter().all(|argument| sets(argument, "etcd-prefix") || sets(argument, "api-audiences")) {
         return None;
     }
     arguments.retain(|argument| !sets(argument, flag));
     arguments.push(format!("--{flag}={value}"));
-    Some(("apiServer.extraArgs", json!(arguments)))
+    Some(Correction { key: "apiServer.extraArgs", value: json!(arguments) })
 }

@@ -97,6 +97,8 @@ impl RecordedSettings {
             (Setting::DnsDomain, _) => self.check_dns_domain(config),
             (Setting::PodSubnets, _) => self.check_pod_subnets(config),
             (Setting::CloudClusterName, _) => self.check_cloud_cluster_name(config, arguments),
+            // The other settings are recorded by the first ready API server. Until then, any value
+            // fits.
             (_, None) => Ok(()),
             (Setting::ServiceSubnets, Some(recorded)) => {
                 check_service_subnets(&recorded.service_subnets, &given.service_subnets)
@@ -111,7 +113,9 @@ impl RecordedSettings {
             (Setting::Kms, Some(recorded)) => {
                 // On one machine, all API servers stop before the first one starts with new values.
                 let runs_in_pods = matches!(config.state.settings_record, Some(Location::Object(_)));
-                check_kms(recorded, &given, runs_in_pods && !recorded.restored)
+                // The API servers that wrote a restored record belong to another control plane.
+                let old_replicas_serve = runs_in_pods && !recorded.restored;
+                check_kms(recorded, &given, old_replicas_serve)
             }
         }
     }
@@ -119,7 +123,8 @@ impl RecordedSettings {
     /// Checks that the values do not end the backup without consent. No process waits for this check:
     /// after a rollback, etcd-backup is already gone, and an unready Pod would not bring it back.
     pub fn check_backup(&self, config: &Config) -> Checked {
-        // The certificate authority does not receive `backup.url`. Valid values have both keys or neither.
+        // The certificate authority does not receive `backup.url`. Valid values have recipients
+        // exactly if they have a URL, so the recipients show whether the backup is on.
         let is_off = config.backup.recipients.is_empty();
         match &self.backup_id {
             Some(id) if is_off && !config.accepted_changes.allows(Loss::Backup, id) => Err(RejectedChange {
@@ -186,7 +191,8 @@ impl RecordedSettings {
     }
 }
 
-/// Checks `given` against the Service subnets that are in use. Kubernetes can add a second IP family.
+/// Checks `given` against the Service subnets that are in use. Subnets may only be appended, which
+/// is how Kubernetes adds a second IP family.
 pub fn check_service_subnets(used: &[IpNet], given: &[IpNet]) -> Checked {
     if given.starts_with(used) {
         return Ok(());
@@ -260,10 +266,12 @@ fn check_audiences(recorded: &ApiServerSettings, given: &ApiServerSettings) -> C
     })
 }
 
+/// Rejects `issuers` that lack an earlier issuer whose tokens have not all been renewed yet.
 fn check_retiring_issuers(recorded: &ApiServerSettings, issuers: &[String], now: OffsetDateTime) -> Checked {
     for (issuer, until) in &recorded.retiring_issuers {
-        let hours = u64::try_from(until.saturating_sub(now.unix_timestamp())).unwrap_or(0).div_ceil(3600);
-        if hours > 0 && !issuers.contains(issuer) {
+        let seconds_left = until.saturating_sub(now.unix_timestamp());
+        if seconds_left > 0 && !issuers.contains(issuer) {
+            let hours = seconds_left.unsigned_abs().div_ceil(3600);
             return Err(RejectedChange {
                 message: format!(
                     "apiServer.serviceAccountIssuers cannot drop {issuer} yet, because Pods still have \
@@ -277,7 +285,8 @@ fn check_retiring_issuers(recorded: &ApiServerSettings, issuers: &[String], now:
 }
 
 /// Rejects a KMS change that would leave objects unreadable for the new or the running API servers.
-/// The API server also searches etcd before it gives up a plugin that only decrypts.
+/// A recorded plugin that only decrypts may be removed here, because the API server's supervisor
+/// first searches etcd for objects that still need it.
 fn check_kms(recorded: &ApiServerSettings, given: &ApiServerSettings, old_replicas_serve: bool) -> Checked {
     if recorded.encrypts_with_kms() && !given.can_read_kms_objects_of(recorded) {
         return Err(recorded.kms_is_needed("objects in etcd"));

@@ -64,6 +64,8 @@ impl SettingsWriter {
             }
             Ok(Update::Skipped | Update::Conflict) => self.clear_problem(),
             Err(error) => {
+                // An outage of the store is a problem only if there is something to write. The
+                // cached record stands in for the stored one to find that out.
                 let cached = self.cached.borrow().clone();
                 let needs_write = next(cached).is_some();
                 if needs_write || !is_temporary(error) {

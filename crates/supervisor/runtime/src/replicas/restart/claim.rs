@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::Replicas;
 
+/// The lock of one replica. Its claim is the signal `claims_restart` in `registry`.
 pub(crate) struct ClaimLock {
     pub(crate) replicas: Replicas,
     pub(crate) health: HealthClient,
@@ -16,7 +17,8 @@ pub(crate) struct ClaimLock {
 }
 
 impl ClaimLock {
-    /// Keeps the claim if it succeeds.
+    /// Publishes a claim, and succeeds if no other replica has one. The claim then stays until the
+    /// guard is released.
     pub(crate) async fn try_acquire(&self) -> Result<(), LockError> {
         let unknown = || LockError::Unavailable("the other replicas cannot be resolved".to_owned());
         let urls = self.replicas.health_urls().await.ok_or_else(unknown)?;
@@ -29,14 +31,19 @@ impl ClaimLock {
         let own = self.registry.document().name;
         let others = urls.into_iter().map(query).collect::<JoinSet<_>>().join_all().await;
 
-        let rivals = others.into_iter().flatten().filter(|it| it.name != own && may_claim(it));
-        let Some(first) = rivals.map(|it| it.name).min() else { return Ok(()) };
-        self.registry.signal(|it| it.claims_restart = own < first);
-        Err(LockError::Held(first))
+        // A replica that does not respond counts as having no claim.
+        let responses = others.into_iter().filter_map(Result::ok);
+        let rivals = responses.filter(|it| it.name != own && may_claim(it));
+        let Some(first_rival) = rivals.map(|it| it.name).min() else { return Ok(()) };
+
+        // Only the lowest name keeps its claim, so that it wins once the others have withdrawn.
+        self.registry.signal(|it| it.claims_restart = own < first_rival);
+        Err(LockError::Held(first_rival))
     }
 }
 
-/// A replica whose signals have an unknown version may hold a claim too.
+/// Returns whether a replica has a claim, or may have one because its signals have an unknown
+/// version.
 fn may_claim(replica: &StatusDocument) -> bool {
     replica.signals.claims_restart || !replica.signals.are_known()
 }

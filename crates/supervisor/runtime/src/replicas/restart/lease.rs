@@ -40,8 +40,9 @@ enum Action {
     Held(String),
 }
 
-/// `unchanged_for` comes from the local clock, because the clocks of two nodes can differ by more
-/// than the lease duration.
+/// Decides how to acquire the Lease. It has expired once it is `unchanged_for` its whole duration.
+/// That time comes from the local clock, because the clocks of two nodes can differ by more than
+/// the lease duration.
 fn next_action(lease: Option<&Lease>, identity: &str, unchanged_for: Duration) -> Action {
     let Some(lease) = lease else { return Action::Create };
     let Some(spec) = &lease.spec else { return Action::Acquire };
@@ -78,6 +79,19 @@ fn released(mut lease: Lease, now: &MicroTime) -> Lease {
     lease
 }
 
+/// The Lease's last resource version, and when it was first seen.
+struct SeenVersion {
+    /// `None` if the Lease did not exist.
+    version: Option<String>,
+    since: Instant,
+}
+
+/// The result of one attempt to acquire the Lease.
+enum Attempt {
+    Acquired,
+    HeldBy(String),
+}
+
 /// A restart lock backed by one Lease.
 pub(crate) struct LeaseLock {
     api: ManagementApi,
@@ -87,8 +101,7 @@ pub(crate) struct LeaseLock {
     owners: Option<Owners>,
     /// Field manager, unique to this process, so that concurrent creations conflict.
     creator: String,
-    /// The Lease's last resource version, and when it was first seen.
-    watched: Option<(Option<String>, Instant)>,
+    watched: Option<SeenVersion>,
     release_failure: ReleaseFailure,
 }
 
@@ -97,6 +110,8 @@ pub(crate) struct LeaseGuard {
     api: ManagementApi,
     name: String,
     identity: String,
+    /// Set by the renewal if the Lease is gone or has another holder, so that there is nothing to
+    /// release.
     lost: Rc<Cell<bool>>,
     renewing: AbortOnDropHandle<()>,
     release_failure: ReleaseFailure,
@@ -129,32 +144,36 @@ impl LeaseLock {
     fn unchanged_for(&mut self, lease: Option<&Lease>) -> Duration {
         let version = lease.and_then(|lease| lease.metadata.resource_version.clone());
         match &self.watched {
-            Some((known, since)) if *known == version => since.elapsed(),
+            Some(seen) if seen.version == version => seen.since.elapsed(),
             _ => {
-                self.watched = Some((version, Instant::now()));
+                self.watched = Some(SeenVersion { version, since: Instant::now() });
                 Duration::ZERO
             }
         }
     }
 
-    /// Tries to acquire the Lease. Returns the holder if another replica has it.
-    async fn take(&mut self) -> Result<Option<String>, ManagementError> {
+    /// Tries once to acquire the Lease.
+    async fn take(&mut self) -> Result<Attempt, ManagementError> {
         let found = find::<Lease>(&self.api, &self.name).await?;
         let unchanged_for = self.unchanged_for(found.as_ref());
         let now = MicroTime(Timestamp::now());
 
         match next_action(found.as_ref(), &self.identity, unchanged_for) {
-            Action::Held(holder) => Ok(Some(holder)),
+            Action::Held(holder) => Ok(Attempt::HeldBy(holder)),
             Action::Create => {
                 let lease = acquired(self.new_lease(), &self.identity, &now);
                 let creation = create_only(&self.api, &self.creator, &lease).await?;
-                Ok(if creation == Creation::Created { None } else { Some(UNKNOWN_HOLDER.to_owned()) })
+                Ok(if creation == Creation::Created {
+                    Attempt::Acquired
+                } else {
+                    Attempt::HeldBy(UNKNOWN_HOLDER.to_owned())
+                })
             }
             Action::Acquire => {
                 let lease = acquired(found.unwrap_or_default(), &self.identity, &now);
                 match replace(&self.api, &lease).await {
-                    Ok(_) => Ok(None),
-                    Err(error) if error.is_conflict() => Ok(Some(UNKNOWN_HOLDER.to_owned())),
+                    Ok(_) => Ok(Attempt::Acquired),
+                    Err(error) if error.is_conflict() => Ok(Attempt::HeldBy(UNKNOWN_HOLDER.to_owned())),
                     Err(error) => Err(error),
                 }
             }
@@ -189,13 +208,14 @@ impl RestartLock for LeaseLock {
     }
 
     async fn try_acquire(&mut self) -> Result<LeaseGuard, LockError> {
-        // A retry could otherwise release the Lease during the next restart.
+        // Wait until the last release has succeeded. Its background retry could otherwise release
+        // the Lease in the middle of the next restart.
         if let Some(error) = self.release_failure.borrow().as_ref() {
             return Err(LockError::Unavailable(error.clone()));
         }
         match self.take().await.map_err(|error| LockError::Unavailable(error.summary()))? {
-            None => Ok(LeaseGuard::begin(self)),
-            Some(holder) => Err(LockError::Held(holder)),
+            Attempt::Acquired => Ok(LeaseGuard::begin(self)),
+            Attempt::HeldBy(holder) => Err(LockError::Held(holder)),
         }
     }
 }
@@ -229,7 +249,9 @@ impl LeaseGuard {
         tokio::task::spawn_local(self.retry_release());
     }
 
-    /// Has no deadline, because the Lease does not expire for a replica that cannot read it.
+    /// Retries the release until it succeeds. There is no deadline: another replica measures the
+    /// expiry from its own first read, so an outage of the API does not reliably use up the Lease's
+    /// duration.
     async fn retry_release(self) {
         let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
         while let Err(error) = self.try_release().await {

@@ -15,9 +15,9 @@ const ALONE_AFTER: Duration = Duration::from_secs(5 * 60);
 /// The state of the other replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PeerState {
-    /// There are none.
+    /// This is the only replica.
     None,
-    /// None of them is ready.
+    /// None of them is known to be ready. That includes a failed lookup.
     NoneReady,
     /// At least one is ready.
     SomeReady {
@@ -44,10 +44,12 @@ impl PeerMonitor {
         Self { replicas, health, alone_for: Duration::ZERO, alone_at: None }
     }
 
-    /// Returns the state of the other replicas, comparing their trust bundles with `expected`.
+    /// Returns the state of the other replicas, comparing their trust bundles with `expected`. If
+    /// that is empty, no replica counts as outdated.
     pub(crate) async fn poll(&mut self, expected: &Trusted) -> PeerState {
         let Some(endpoints) = self.replicas.health_urls().await else {
-            // The name includes this Pod, so a failed lookup says nothing about the others.
+            // The lookup has failed, or discovery is still searching. Neither counts as time alone:
+            // the DNS name also covers this Pod, so it resolves even without other replicas.
             self.alone_at = None;
             return PeerState::NoneReady;
         };

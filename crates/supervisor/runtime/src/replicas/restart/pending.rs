@@ -15,6 +15,7 @@ use crate::replicas::restart::peers::Trusted;
 #[derive(Debug)]
 pub(crate) struct PendingRestart {
     changed: Vec<Changed>,
+    /// Set if the restart has to apply a changed memory limit.
     resized: Option<Rc<MemoryLimit>>,
     pub(crate) since: Instant,
 }
@@ -82,7 +83,8 @@ fn has_loaded(what: Changed, document: &StatusDocument, paths: &Paths) -> bool {
             let on_disk = RuntimeDirectory::new(paths.runtime_directory()).key_generation(set);
             on_disk.is_some() && document.key_generations.get(set.name()).copied() == on_disk
         }
-        // The status identifies only the issuer, not the certificate.
+        // The status identifies only the issuer of the loaded certificate. It cannot show that the
+        // child has the new one, so assume that it does not.
         Changed::Certificate(_) => false,
     }
 }

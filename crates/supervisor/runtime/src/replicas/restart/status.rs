@@ -1,4 +1,7 @@
-//! Shows why a restart is pending, and reports a wait that is not part of the plan once it lasts.
+//! Shows why a restart is pending, and reports a lasting obstacle as a problem.
+//!
+//! An obstacle is a wait that is not part of the plan: for other replicas to become ready, or for a
+//! lock that cannot be used.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -31,8 +34,9 @@ pub(super) enum Delay {
 #[derive(Debug)]
 pub(super) struct PendingStatus<'a> {
     registry: &'a StatusRegistry,
+    /// The changes that the restart has to load, for messages.
     pending: String,
-    /// The last reason that was not part of the plan. Another reason counts as progress.
+    /// The last obstacle, or empty before the first one.
     obstacle: RefCell<String>,
 }
 
@@ -57,12 +61,15 @@ impl<'a> PendingStatus<'a> {
         self.registry.detail(RESTART_DETAIL, &format!("to load {}, waiting: {why}", self.pending));
     }
 
+    /// Reports an obstacle. The registry turns it into a problem once it has lasted.
     fn blocked(&self, why: &str, remedy: &str) {
+        // A different obstacle counts as progress, so the time starts again.
         if self.obstacle.replace(why.to_owned()) != why {
             self.registry.stall(CHECK, None);
         }
 
-        // `RestartPending` decides whether `wait` waits.
+        // `pilothouse wait` only prints this problem. The separate problem `RestartPending` decides
+        // whether it waits for the restart.
         let message = format!("a restart to load {} cannot begin: {why}", self.pending);
         let problem = Problem { on_wait: OnWait::Report, ..Problem::new(Reason::Stalled, message, remedy) };
         self.registry.stall(CHECK, Some(problem));
@@ -85,7 +92,8 @@ impl Drop for PendingStatus<'_> {
     }
 }
 
-/// A restart lock whose failures count as an obstacle. A holder does not, because it has its own limit.
+/// A restart lock that reports its failures as an obstacle. Being held by another replica is no
+/// obstacle, because that replica releases the lock after `RESTART_TIMEOUT` at the latest.
 pub(super) struct ReportedLock<'a, T> {
     pub(super) lock: &'a mut T,
     pub(super) status: &'a PendingStatus<'a>,

@@ -55,6 +55,7 @@ impl Record for Claim {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Content {
     Empty,
+    /// Keys, but no owner key.
     Unowned,
     OwnedBy(String),
 }
@@ -62,7 +63,9 @@ pub(crate) enum Content {
 /// The next step toward a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
+    /// Write the ID to the owner key in etcd.
     WriteOwner,
+    /// Write the prefix to the cluster record.
     RecordPrefix,
     Start,
 }
@@ -96,7 +99,8 @@ pub(crate) enum Conflict {
 }
 
 impl Claim {
-    /// `content` must be read after the record. `restored` says that nodes already trust the keys.
+    /// Returns the next step toward using `prefix`. `content` must be read after the record.
+    /// `restored` says that nodes already trust the keys, so the control plane must not start empty.
     pub(crate) fn next(&self, prefix: &str, content: &Content, restored: bool) -> Result<Step, Conflict> {
         self.check_prefix(prefix)?;
         match content {
@@ -105,7 +109,8 @@ impl Claim {
             }
             Content::Empty if self.prefix.is_none() && !restored => Ok(Step::WriteOwner),
             Content::Empty => Err(Conflict::Lost),
-            // An API server that outlives its data keeps writing a few keys.
+            // The owner key was written, and is gone. The other keys are no sign of another owner,
+            // because an API server that outlives its data keeps writing a few.
             Content::Unowned if self.prefix.is_some() => Err(Conflict::Lost),
             _ => Err(Conflict::Taken { prefix: prefix.to_owned(), id: self.external_owner.clone() }),
         }

@@ -17,6 +17,7 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(12);
 /// Updates `key`. A conflict counts as success, because another replica has just written the key.
 pub(super) async fn write(client: &mut KvClient, key: &str, prefix: &str) -> Result<(), Problem> {
     let found = client.get(key, None).await.map_err(|error| unavailable(&error.into(), prefix))?;
+    // A missing key has revision 0.
     let revision = found.kvs().first().map_or(0, KeyValue::mod_revision);
     client.txn(put_if_unchanged(key, revision, "probe", None)).await.map(drop).map_err(|error| {
         Problem::new(

@@ -12,7 +12,8 @@ pub(super) fn liveness_failure(livez: &HealthResponse) -> Option<String> {
     Some(format!("failed: {}", own.join(", ")))
 }
 
-/// A 504 counts, because only etcd's checks take that long.
+/// Returns whether /readyz fails only because of etcd. A 504 names no checks, but counts, because
+/// only etcd's checks take that long.
 pub(super) fn only_etcd_fails(readyz: &HealthResponse) -> bool {
     matches!(readyz, HealthResponse::Failing(_) | HealthResponse::Other(504)) && failed(readyz).all(is_etcd)
 }

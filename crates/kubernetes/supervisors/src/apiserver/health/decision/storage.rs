@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use base_names::timings::health::STALL;
 
-/// Exceeds the time of the next read. One failure therefore has no effect, and replicas with the same fault
-/// have reported it by then.
+/// How long reads must fail before clients should use another replica. The next read falls within
+/// this time, so one failure has no effect, and replicas with the same fault have reported it by then.
 const FAILING_AFTER: Duration = Duration::from_secs(8);
 /// How long all reads must succeed before the child returns to its Service.
 const RETURN_AFTER: Duration = FAILING_AFTER.saturating_mul(2);
+/// How long reads must fail before a restart is due.
 const RESTART_AFTER: Duration = FAILING_AFTER.saturating_mul(3);
 
 const _: () = assert!(FAILING_AFTER.as_millis() > STALL.as_millis());
@@ -19,7 +20,10 @@ pub(super) struct Storage {
     /// Whether /readyz has passed promptly since the reads began to fail. Otherwise the rules for a slow
     /// child or a lost etcd apply.
     checks_pass: bool,
+    /// How long reads have failed while /readyz passed. Once it reaches [`FAILING_AFTER`], only
+    /// [`RETURN_AFTER`] without a failure resets it.
     failed_for: Duration,
+    /// The time since reads began to succeed again.
     passed_for: Duration,
 }
 

@@ -6,6 +6,9 @@ use std::collections::BTreeMap;
 /// The most characters of a name. A tenant chooses all names.
 const MAX_NAME_CHARS: usize = 200;
 
+/// The requests that probes and Leases alone can account for in one level.
+const BACKGROUND_REQUESTS: u64 = 10;
+
 /// The requests of one priority level.
 #[derive(Debug, Clone, Copy, Default)]
 struct Requests {
@@ -28,7 +31,8 @@ impl Levels {
         self.0.values().any(|it| it.waiting > 0)
     }
 
-    /// Returns the level with the most new rejections, and requests that wait in both tables.
+    /// Returns the most throttled level, if any is throttled. The score adds the new rejections and
+    /// the length of a queue that both tables show.
     pub(super) fn throttled_since(&self, earlier: &Self) -> Option<&str> {
         self.highest(|name, now| {
             let before = earlier.0.get(name).copied().unwrap_or_default();
@@ -36,11 +40,12 @@ impl Levels {
         })
     }
 
-    /// Returns the level with the most requests. Probes and Leases alone can account for a few.
+    /// Returns the level with the most requests. `None` unless it exceeds [`BACKGROUND_REQUESTS`].
     pub(super) fn busiest(&self) -> Option<&str> {
-        self.highest(|_, now| now.waiting.saturating_add(now.executing).saturating_sub(10))
+        self.highest(|_, now| now.waiting.saturating_add(now.executing).saturating_sub(BACKGROUND_REQUESTS))
     }
 
+    /// Returns the level with the highest score, or `None` if all score zero.
     fn highest(&self, score: impl Fn(&str, Requests) -> u64) -> Option<&str> {
         let scores = self.0.iter().map(|(name, requests)| (score(name, *requests), name.as_str()));
         let (points, name) = scores.max()?;
@@ -55,23 +60,38 @@ fn parse_level(row: &str) -> Option<(String, Requests)> {
     Some((column(row, 0)?.to_owned(), requests))
 }
 
+/// The source of a request.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Flow<'a> {
+    schema: &'a str,
+    /// The flow distinguisher: a user or a namespace. It is empty if the schema has none.
+    client: &'a str,
+}
+
+/// Parses a row of `dump_requests`.
+fn parse_flow(row: &str) -> Option<Flow<'_>> {
+    Some(Flow { schema: column(row, 1)?, client: column(row, 4)? })
+}
+
 /// Describes the most frequent flow in `rows`, which are those of `level` in `dump_requests`.
 pub(super) fn describe(level: &str, rows: &str) -> String {
     let mut flows = BTreeMap::<_, usize>::new();
-    for flow in rows.lines().filter_map(|row| column(row, 1).zip(column(row, 4))) {
+    for flow in rows.lines().filter_map(parse_flow) {
         *flows.entry(flow).or_default() += 1;
     }
 
     let priority_level = format!("priority level {}", quoted(level));
-    match flows.into_iter().max_by_key(|(_, count)| *count) {
-        None => priority_level,
-        Some(((schema, ""), _)) => format!("FlowSchema {} ({priority_level})", quoted(schema)),
-        Some(((schema, client), _)) if priority_level.ends_with(&quoted(schema)) => {
-            format!("{} ({priority_level})", quoted(client))
-        }
-        Some(((schema, client), _)) => {
-            format!("{} (FlowSchema {}, {priority_level})", quoted(client), quoted(schema))
-        }
+    let Some((Flow { schema, client }, _count)) = flows.into_iter().max_by_key(|(_, count)| *count) else {
+        return priority_level;
+    };
+
+    let schema_is_named_like_level = priority_level.ends_with(&quoted(schema));
+    if client.is_empty() {
+        format!("FlowSchema {} ({priority_level})", quoted(schema))
+    } else if schema_is_named_like_level {
+        format!("{} ({priority_level})", quoted(client))
+    } else {
+        format!("{} (FlowSchema {}, {priority_level})", quoted(client), quoted(schema))
     }
 }
 

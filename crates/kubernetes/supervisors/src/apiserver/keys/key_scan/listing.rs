@@ -16,7 +16,8 @@ impl Listing {
         &self.next_start
     }
 
-    /// Returns `false` for a key that is repeated or out of order. It could make up for a missing key.
+    /// Counts `key`. Returns `false` if it is repeated or out of order, because it could then make
+    /// up for a missing key.
     pub(super) fn add(&mut self, key: &[u8]) -> bool {
         if key < self.next_start() {
             return false;
@@ -26,9 +27,11 @@ impl Listing {
         true
     }
 
-    /// `count` is the number of keys before `end`. For etcd, a zero byte as the end means no limit.
+    /// Returns whether the listing has exactly the `count` keys that etcd has counted before `end`.
     pub(super) fn is_complete(&self, end: &[u8], count: i64) -> bool {
-        self.seen == count && (matches!(end, [0]) || self.next_start() <= end)
+        // For etcd, a zero byte as the end means no limit.
+        let is_within_range = matches!(end, [0]) || self.next_start() <= end;
+        self.seen == count && is_within_range
     }
 }
 

@@ -24,18 +24,19 @@ pub(super) fn warm_up(table: &Value, mutates: bool) -> Duration {
     }
 
     let columns = table["columnDefinitions"].as_array();
-    let column = columns.and_then(|all| all.iter().position(|it| it["name"] == "ParamKind"));
+    let kind_column = columns.and_then(|all| all.iter().position(|it| it["name"] == "ParamKind"));
     let rows = table["rows"].as_array().into_iter().flatten();
-    rows.map(|row| column.and_then(|index| row["cells"][index].as_str()))
+    rows.map(|row| kind_column.and_then(|index| row["cells"][index].as_str()))
         .map(|parameter_kind| warm_up_of_policy(parameter_kind, mutates))
         .max()
-        .unwrap_or_default()
+        .unwrap_or(Duration::ZERO)
 }
 
-/// `parameter_kind` is `<unset>`, `VERSION/KIND` or `GROUP/VERSION/KIND`, if it is known.
+/// Returns the warm-up time of one policy. `parameter_kind` is `<unset>`, `VERSION/KIND` or
+/// `GROUP/VERSION/KIND`, or `None` if the table does not show it.
 fn warm_up_of_policy(parameter_kind: Option<&str>, mutates: bool) -> Duration {
-    // The core group is in discovery from the start.
-    let needs_discovery = parameter_kind.is_none_or(|it| it.matches('/').count() > 1);
+    // The core group is in discovery from the start. An unknown kind may be in any group.
+    let needs_discovery = parameter_kind.is_none_or(is_outside_core_group);
     if needs_discovery {
         PARAMETERS
     } else if mutates {
@@ -43,6 +44,11 @@ fn warm_up_of_policy(parameter_kind: Option<&str>, mutates: bool) -> Duration {
     } else {
         Duration::ZERO
     }
+}
+
+/// Returns whether `parameter_kind` has the form `GROUP/VERSION/KIND`. The core group has no name.
+fn is_outside_core_group(parameter_kind: &str) -> bool {
+    parameter_kind.matches('/').count() > 1
 }
 
 #[cfg(test)]
