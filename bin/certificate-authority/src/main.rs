@@ -25,11 +25,11 @@ const EXIT_PROBLEMS: u8 = 1;
 
 fn main() -> ExitCode {
     let component = Component::CertificateAuthority;
-    let check = |values: ValueArguments, _will_run| {
+    let prepare = |values: ValueArguments, _mode| {
         let config = load_config(component, &values, &[])?;
         Ok((args::settings(&config)?, config))
     };
-    process_main::<_, Extra, _, _>(component, ABOUT, check, run)
+    process_main::<_, Extra, _, _>(component, ABOUT, prepare, run)
 }
 
 async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals) -> anyhow::Result<u8> {

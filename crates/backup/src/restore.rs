@@ -44,7 +44,7 @@ impl Source {
     pub fn read(Config { restore, .. }: &Config) -> Result<Option<Self>, ConfigError> {
         let Some(url) = &restore.url else { return Ok(None) };
         // In the values, 0 means that no revision is selected.
-        let revision = Some(restore.revision).filter(|it| *it != 0);
+        let revision = if restore.revision == 0 { None } else { Some(restore.revision) };
 
         Ok(Some(Self {
             store: StoreConfig {
@@ -163,7 +163,7 @@ impl Download {
             };
             match attempt.await {
                 Ok(found) => break found,
-                Err(error) => plan = without_lost(store, &plan, &mut lost, error).await?,
+                Err(error) => plan = exclude_and_replan(store, &plan, &mut lost, error).await?,
             }
         };
 
@@ -175,7 +175,7 @@ impl Download {
 
     /// Plans the same state without the object that `error` names. Returns `error` if that is impossible.
     pub(crate) async fn fall_back(&mut self, error: RestoreError) -> Result<(), RestoreError> {
-        self.plan = without_lost(&self.store, &self.plan, &mut self.lost, error).await?;
+        self.plan = exclude_and_replan(&self.store, &self.plan, &mut self.lost, error).await?;
         Ok(())
     }
 
@@ -263,12 +263,34 @@ impl Restore {
 
     /// Checks that this restore drops no later work of its source or of the control plane `name`, and
     /// keeps their revocations and rotations. `backup` is the store to which that control plane backs up.
-    pub async fn check_destination(
+    pub async fn prepare_for(
         &mut self,
         name: &str,
         backup: Option<&StoreConfig>,
         accepted: &AcceptedChanges,
     ) -> Result<(), RestoreError> {
+        self.check_newest_keys(accepted)?;
+
+        // If that control plane backs up to the source's store, `self.catalog` has its timelines.
+        let (other_store, other_catalog) = match backup.filter(|it| it.url != self.source.store.url) {
+            Some(backup) => self.open_other(backup).await.map_err(RestoreError::BackupStore)?,
+            None => (self.data.store.clone(), Catalog::default()),
+        };
+
+        let selected = &self.data.plan.timeline;
+        let current = [
+            self.catalog.newest(&selected.info.cluster),
+            self.catalog.newest(name),
+            other_catalog.newest(name),
+        ];
+        selected.check_replaces(current.into_iter().flatten(), self.source.cluster.as_deref(), accepted)?;
+        self.data.highest_revision = self.data.highest_revision.max(other_catalog.highest_revision(selected));
+
+        self.adopt_later_keys(name, &other_store, &other_catalog).await
+    }
+
+    /// Fails if the identity does not open the timeline's newest keys, unless that loss is accepted.
+    fn check_newest_keys(&self, accepted: &AcceptedChanges) -> Result<(), RestoreError> {
         if let Some(since) = self.unopened_since
             && !accepted.allows(Loss::NewestKeys, self.timeline())
         {
@@ -277,23 +299,23 @@ impl Restore {
                 since: rfc3339(since),
             });
         }
+        Ok(())
+    }
 
-        // If that control plane backs up to the source's store, `self.catalog` has its timelines.
-        let (other_store, other) = match backup.filter(|it| it.url != self.source.store.url) {
-            Some(backup) => self.open_other(backup).await.map_err(RestoreError::BackupStore)?,
-            None => (self.data.store.clone(), Catalog::default()),
-        };
-
-        let selected = &self.data.plan.timeline;
-        let current =
-            [self.catalog.newest(&selected.info.cluster), self.catalog.newest(name), other.newest(name)];
-        selected.check_replaces(current.into_iter().flatten(), self.source.cluster.as_deref(), accepted)?;
-        self.data.highest_revision = self.data.highest_revision.max(other.highest_revision(selected));
-
+    /// Takes over the revocations and rotations of related timelines, from the source's store and from
+    /// `other_store`. `name` is the control plane into which the backup is restored.
+    async fn adopt_later_keys(
+        &mut self,
+        name: &str,
+        other_store: &Store,
+        other_catalog: &Catalog,
+    ) -> Result<(), RestoreError> {
         let in_source = self.catalog.timelines.iter().map(|it| (&self.data.store, it));
-        let all: Vec<_> = in_source.chain(other.timelines.iter().map(|it| (&other_store, it))).collect();
-        let summaries: Vec<_> = all.iter().map(|(_, it)| Summary::of(it)).collect();
-        let decision = later_keys::decide(Summary::of(selected), name, &summaries);
+        let in_other = other_catalog.timelines.iter().map(|it| (other_store, it));
+        let all: Vec<_> = in_source.chain(in_other).collect();
+
+        let summaries: Vec<_> = all.iter().map(|(_store, timeline)| Summary::of(timeline)).collect();
+        let decision = later_keys::decide(Summary::of(&self.data.plan.timeline), name, &summaries);
         self.admin_kubeconfig = self.admin_kubeconfig.max(decision.admin_kubeconfig);
 
         for (index, relation) in decision.later {
@@ -379,17 +401,19 @@ async fn open_newest(
     let Some(last) = last else { return Err(RestoreError::NoBundle(timeline.id.clone())) };
 
     let mut next = None;
-    let mut rejection = None;
+    let mut newest_rejection = None;
     let end = timeline.bundles.partition_point(|it| it <= last);
     for name in timeline.bundles[..end].iter().rev() {
         match open_bundle(store, timeline, name, identity).await {
             Ok(keys) => return Ok(Opened { keys, next }),
-            Err(error @ RestoreError::WrongIdentity { .. }) => rejection = rejection.or(Some(error)),
+            Err(error @ RestoreError::WrongIdentity { .. }) => {
+                newest_rejection = newest_rejection.or(Some(error));
+            }
             Err(error) => return Err(error),
         }
         next = Some(name.clone());
     }
-    Err(rejection.unwrap_or_else(|| RestoreError::NoBundle(timeline.id.clone())))
+    Err(newest_rejection.unwrap_or_else(|| RestoreError::NoBundle(timeline.id.clone())))
 }
 
 /// Returns the encrypted keys of a bundle.
@@ -424,8 +448,9 @@ async fn intact_keys(
     }
 }
 
-/// Plans the same target without the object that `error` names. Returns `error` if that is impossible.
-async fn without_lost(
+/// Adds the object that `error` names to `lost`, and plans the same target without all of those.
+/// Returns `error` if that is impossible.
+async fn exclude_and_replan(
     store: &Store,
     plan: &Plan,
     lost: &mut Vec<String>,

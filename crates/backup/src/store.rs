@@ -39,6 +39,7 @@ pub use fold::Fold;
 pub(crate) use layout::{ANCESTOR_PREFIX, whole_milliseconds};
 pub use layout::{BaseName, BundleName, Checkpoint, SegmentName, TimelineInfo, rfc3339};
 pub use listing::Listing;
+pub(crate) use objects::BundleCopies;
 pub use objects::{Store, Verification};
 pub use plan::{Plan, PlanError, Target};
 pub use resolve::Resolved;

@@ -47,7 +47,14 @@ pub(crate) async fn verify(
 
     let mut response = Response { success: true, text: String::new() };
     for timeline in selected {
-        if let Some(data_identity) = open_bundles(&store, timeline, &identity, &mut response).await? {
+        let opened = open_bundles(&store, timeline, &identity).await?;
+        for problem in &opened.problems {
+            response.success = false;
+            // Writing to a String cannot fail.
+            let _ = writeln!(response.text, "{}: {problem}", timeline.id);
+        }
+
+        if let Some(data_identity) = opened.data_identity {
             let verification = store.verify(timeline, &data_identity).await?;
             response.success &= verification.is_intact();
             response.text += &verification.to_string();
@@ -56,29 +63,31 @@ pub(crate) async fn verify(
     Ok(response)
 }
 
-/// Opens the key bundles that a restore can need, and reports those that fail. Returns the data
-/// identity, or `None` if no bundle opens. `response` then already holds a failure.
+/// The result of opening the key bundles of a timeline.
+struct OpenedBundles {
+    /// `None` if no bundle opens. There is then at least one problem.
+    data_identity: Option<Identity>,
+    /// Describes the bundles that are missing, damaged or cannot be opened.
+    problems: Vec<String>,
+}
+
+/// Opens the key bundles that a restore can need.
 async fn open_bundles(
     store: &Store,
     timeline: &Timeline,
     identity: &Identity,
-    response: &mut Response,
-) -> Result<Option<Identity>, StoreError> {
-    let mut fail = |problem: std::fmt::Arguments<'_>| {
-        response.success = false;
-        // Writing to a String cannot fail.
-        let _ = writeln!(response.text, "{}: {problem}", timeline.id);
-    };
-
+) -> Result<OpenedBundles, StoreError> {
     let oldest_needed = match timeline.bases.first() {
         Some(base) => timeline.bundle_at(base.manifest.point.revision),
         // No state can be restored yet, so only the current keys matter.
         None => timeline.newest_bundle(),
     };
+
+    let mut problems = Vec::new();
     if timeline.bundles.is_empty() {
-        fail(format_args!("all key bundles are missing, so nothing can be restored"));
+        problems.push("all key bundles are missing, so nothing can be restored".to_owned());
     } else if oldest_needed.is_none() {
-        fail(format_args!("the key bundle for the earliest state is missing"));
+        problems.push("the key bundle for the earliest state is missing".to_owned());
     }
 
     // If the oldest needed bundle is missing, all bundles are checked.
@@ -87,7 +96,7 @@ async fn open_bundles(
     for name in needed {
         let encrypted = match store.read_bundle(&timeline.id, name).await {
             Err(error @ StoreError::Damaged { .. }) => {
-                fail(format_args!("{error}"));
+                problems.push(error.to_string());
                 continue;
             }
             read => read?,
@@ -98,8 +107,8 @@ async fn open_bundles(
         let bundle = KeyBundle::open(&encrypted, identity);
         match bundle.and_then(|bundle| bundle.data_identity.parse()) {
             Ok(opened) => data_identity = Some(opened),
-            Err(error) => fail(format_args!("cannot open {}: {error}", name.path())),
+            Err(error) => problems.push(format!("cannot open {}: {error}", name.path())),
         }
     }
-    Ok(data_identity)
+    Ok(OpenedBundles { data_identity, problems })
 }

@@ -18,7 +18,9 @@ use base_process::{InstalledSignals, Signals};
 use clap::CommandFactory as _;
 use supervisor_runtime::block_on;
 
-use self::args::{Action, CommandLine, DownArguments, LogsArguments, NodeCredentialsArguments};
+use self::args::{
+    Action, CommandLine, DownArguments, HostedArguments, LogsArguments, NodeCredentialsArguments,
+};
 use self::backup::{backup, restore};
 use self::credentials::{join_command, kubeconfig};
 use self::diagnose::diagnose;
@@ -28,6 +30,7 @@ use self::output::{print, print_error, print_line};
 use self::status::{completion, list, status};
 use self::up::{up, up_detached};
 use crate::backup::{check_dependents, fence};
+use crate::commands::WaitOptions;
 use crate::local::{self, Display, LogRequest};
 use crate::restore::unfence;
 
@@ -58,7 +61,7 @@ pub fn main() -> ExitCode {
 async fn run(action: Action, signals: &Signals) -> Result<u8> {
     match action {
         Action::Up(arguments) if arguments.dry_run => {
-            print_line(local::dry_run(&arguments.request()?).await?.trim_end())
+            print_line(local::dry_run(&arguments.into_request()?).await?.trim_end())
         }
         // `--detach` starts the same command line again with `--background`, which must not detach.
         Action::Up(arguments) if arguments.detach && arguments.background.is_none() => {
@@ -71,46 +74,30 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         }
         Action::List(arguments) => interruptible(signals, list(arguments), None).await,
         Action::Wait { timeout, ignore_rotations, plane } => {
-            let wait = async {
-                let target = plane.target()?;
-                let first_report = Duration::ZERO;
-                let verdict = target.wait(timeout, !ignore_rotations, &[], first_report).await?;
-                print_line(&completion(&verdict))
+            let options = WaitOptions {
+                timeout,
+                with_rotations: !ignore_rotations,
+                ignored: &[],
+                first_report: Duration::ZERO,
             };
+            let wait = async { print_line(&completion(&plane.target()?.wait(&options).await?)) };
             interruptible(signals, wait, None).await
         }
         Action::Status(arguments) => status(arguments, signals).await,
         Action::Kubeconfig(arguments) => interruptible(signals, kubeconfig(arguments), None).await,
         Action::Diagnose(arguments) => interruptible(signals, diagnose(arguments), None).await,
         Action::Backup(command) => backup(command, signals).await,
-        Action::Fence(hosted) => {
-            let access = hosted.access().context("set --release")?;
-            let work = async {
-                check_dependents(&access, base_telemetry::print_stderr).await?;
-                print_line(fence(&access, base_telemetry::print_stderr).await?.trim_end())
-            };
-            let hint = "the API may be down; run `fence` again, or `unfence` to abort".to_owned();
-            interruptible(signals, work, Some(hint)).await
-        }
+        Action::Fence(hosted) => fence_release(hosted, signals).await,
         Action::Unfence(plane) => {
             interruptible(signals, async { print_line(&unfence(&plane.target()?).await?) }, None).await
         }
         Action::Restore(arguments) => restore(arguments, signals).await,
-        Action::Logs(LogsArguments { target, follow, tail, plane }) => {
-            let control_plane = plane.target()?;
-            let request = LogRequest { target, follow, tail };
-            // A signal is the normal end of `--follow`, so it counts as success.
-            tokio::select! {
-                printed = control_plane.logs(&request) => printed?,
-                _ = signals.stop_requested() => {}
-            }
-            Ok(SUCCESS)
-        }
+        Action::Logs(arguments) => logs(arguments, signals).await,
         Action::JoinCommand(arguments) => interruptible(signals, join_command(arguments), None).await,
         Action::NodeCredentials(arguments) => node_credentials(arguments, signals).await,
         Action::Rotate(arguments) => {
             let rotate =
-                async { print_line(&arguments.plane.target()?.rotate(arguments.keys.staged()).await?) };
+                async { print_line(&arguments.plane.target()?.rotate(arguments.keys.rotation()).await?) };
             interruptible(signals, rotate, None).await
         }
         Action::ImportValues { file } => {
@@ -136,6 +123,29 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             print(&script).map(|_| SUCCESS)
         }
     }
+}
+
+async fn fence_release(hosted: HostedArguments, signals: &Signals) -> Result<u8> {
+    let access = hosted.access().context("set --release")?;
+
+    let work = async {
+        check_dependents(&access, base_telemetry::print_stderr).await?;
+        print_line(fence(&access, base_telemetry::print_stderr).await?.trim_end())
+    };
+    let hint = "the API may be down; run `fence` again, or `unfence` to abort".to_owned();
+    interruptible(signals, work, Some(hint)).await
+}
+
+async fn logs(LogsArguments { target, follow, tail, plane }: LogsArguments, signals: &Signals) -> Result<u8> {
+    let control_plane = plane.target()?;
+    let request = LogRequest { target, follow, tail };
+
+    // A signal is the normal end of `--follow`, so it counts as success.
+    tokio::select! {
+        printed = control_plane.logs(&request) => printed?,
+        _ = signals.stop_requested() => {}
+    }
+    Ok(SUCCESS)
 }
 
 async fn node_credentials(arguments: NodeCredentialsArguments, signals: &Signals) -> Result<u8> {

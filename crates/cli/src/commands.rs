@@ -8,5 +8,6 @@ mod target;
 mod wait;
 
 pub(crate) use list::{Summary, list_hosted, list_local, list_table};
+pub(crate) use rotate::Rotation;
 pub(crate) use target::Target;
-pub(crate) use wait::WaitError;
+pub(crate) use wait::{WaitError, WaitOptions};

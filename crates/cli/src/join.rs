@@ -46,21 +46,7 @@ impl JoinCommand {
         // Kubernetes prescribes these lengths for the two parts of a bootstrap token.
         let id = random_text(6);
         let secret = random_text(16);
-        let data = [
-            ("description", "Created by pilothouse join-command"),
-            ("token-id", &id),
-            ("token-secret", &secret),
-            ("expiration", &expiry),
-            ("usage-bootstrap-authentication", "true"),
-            ("usage-bootstrap-signing", "true"),
-            ("auth-extra-groups", JOINING_NODES_GROUP),
-        ];
-        let token = Secret {
-            metadata: ObjectMeta { name: Some(format!("bootstrap-token-{id}")), ..ObjectMeta::default() },
-            type_: Some("bootstrap.kubernetes.io/token".to_owned()),
-            string_data: Some(data.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
-            ..Secret::default()
-        };
+        let token = token_secret(&id, &secret, &expiry);
 
         let secrets: Api<Secret> = Api::namespaced(client, "kube-system");
         request("create the token in kube-system", secrets.create(&PostParams::default(), &token)).await?;
@@ -72,31 +58,37 @@ impl JoinCommand {
     ///
     /// This is a single command, so that `sudo` covers all of it and appended flags reach kubeadm.
     pub(crate) fn line(&self, is_in_cloud: bool) -> String {
+        if is_in_cloud { self.line_with_configuration_file() } else { self.line_with_flags() }
+    }
+
+    /// kubeadm accepts the kubelet's flags only in a file (`docs/design/nodes.md#cloud-nodes`).
+    fn line_with_configuration_file(&self) -> String {
         let Self { address, token, .. } = self;
         let keepalive = keepalive_script();
         let pins: Vec<_> = self.pins.iter().map(|pin| format!("sha256:{pin}")).collect();
 
-        if is_in_cloud {
-            // kubeadm accepts the kubelet's flags only in a file (`docs/design/nodes.md#cloud-nodes`).
-            let file = json!({
-                "apiVersion": "kubeadm.k8s.io/v1beta4",
-                "kind": "JoinConfiguration",
-                "discovery": {
-                    "bootstrapToken": {"apiServerEndpoint": address, "token": token, "caCertHashes": pins},
-                },
-                "nodeRegistration": {"kubeletExtraArgs": [{"name": "cloud-provider", "value": "external"}]},
-            });
-            // The shell gets the file's content as `$0`, and pipes it into the command in `$@`.
-            return format!(
-                r#"sh -c '{keepalive}; echo "$0" | "$@"' '{file}' kubeadm join --config /dev/stdin"#
-            );
-        }
+        let file = json!({
+            "apiVersion": "kubeadm.k8s.io/v1beta4",
+            "kind": "JoinConfiguration",
+            "discovery": {
+                "bootstrapToken": {"apiServerEndpoint": address, "token": token, "caCertHashes": pins},
+            },
+            "nodeRegistration": {"kubeletExtraArgs": [{"name": "cloud-provider", "value": "external"}]},
+        });
+        // The shell gets the file's content as `$0`, and pipes it into the command in `$@`.
+        format!(r#"sh -c '{keepalive}; echo "$0" | "$@"' '{file}' kubeadm join --config /dev/stdin"#)
+    }
+
+    fn line_with_flags(&self) -> String {
+        let Self { address, token, .. } = self;
+        let keepalive = keepalive_script();
 
         // A shell would expand the brackets of an IPv6 address.
         let quote = if address.starts_with('[') { "'" } else { "" };
         let mut words = vec![format!("kubeadm join {quote}{address}{quote} --token {token}")];
-        words.extend(pins);
-        let join = words.join(" --discovery-token-ca-cert-hash ");
+        words.extend(self.pins.iter().map(|pin| format!("--discovery-token-ca-cert-hash sha256:{pin}")));
+        let join = words.join(" ");
+
         // The second `sh` fills `$0`, so that `$@` is the whole kubeadm command.
         format!(r#"sh -c '{keepalive}; exec "$@"' sh {join}"#)
     }
@@ -111,6 +103,25 @@ impl JoinCommand {
     /// Returns whether the address is a Service's name, which only resolves in the management cluster.
     pub(crate) fn is_internal(&self) -> bool {
         self.address.contains(".svc:")
+    }
+}
+
+/// Returns the Secret that makes `ID.SECRET` a bootstrap token for nodes until `expiry`.
+fn token_secret(id: &str, secret: &str, expiry: &str) -> Secret {
+    let data = [
+        ("description", "Created by pilothouse join-command"),
+        ("token-id", id),
+        ("token-secret", secret),
+        ("expiration", expiry),
+        ("usage-bootstrap-authentication", "true"),
+        ("usage-bootstrap-signing", "true"),
+        ("auth-extra-groups", JOINING_NODES_GROUP),
+    ];
+    Secret {
+        metadata: ObjectMeta { name: Some(format!("bootstrap-token-{id}")), ..ObjectMeta::default() },
+        type_: Some("bootstrap.kubernetes.io/token".to_owned()),
+        string_data: Some(data.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
+        ..Secret::default()
     }
 }
 

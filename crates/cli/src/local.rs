@@ -44,7 +44,7 @@ pub(crate) use cluster_name::DEFAULT_NAME;
 pub use cluster_name::{ClusterName, NameError};
 pub(crate) use display::Display;
 pub(crate) use down::down;
-pub(crate) use drill::Drill;
+pub(crate) use drill::{Drill, DrillOutcome};
 pub(crate) use health::control_plane_status;
 pub(crate) use log_files::{LogRequest, output_is_open, print_logs, unknown_log_target};
 pub use manifest::{Manifest, Settings};

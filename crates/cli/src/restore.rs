@@ -25,7 +25,7 @@ pub(crate) use self::prepare::{RestoreRequest, SelectedState};
 use self::prepare::{connect_backup, prepare, sync_members};
 use self::steps::Undo;
 use self::switch::{FENCED_FOR_MOVE, Finished, check_before_outage};
-use crate::commands::Target;
+use crate::commands::{Target, WaitOptions};
 use crate::local::shell_quote;
 
 /// The time for the other members to copy the data.
@@ -176,9 +176,13 @@ async fn until_healthy(
     lock: Option<Box<Connection>>,
 ) -> Result<()> {
     print_stderr("Waiting for the control plane and its backup. You can interrupt this safely.");
-    let with_rotations = false;
-    let ignored = [Component::EtcdBackup];
-    Box::pin(target.wait(HEALTH_TIMEOUT, with_rotations, &ignored, USUAL_START))
+    let options = WaitOptions {
+        timeout: HEALTH_TIMEOUT,
+        with_rotations: false,
+        ignored: &[Component::EtcdBackup],
+        first_report: USUAL_START,
+    };
+    Box::pin(target.wait(&options))
         .await
         .context("the data is restored, but the control plane is not healthy yet")?;
     drop(lock);

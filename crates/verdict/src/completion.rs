@@ -39,7 +39,7 @@ fn judge(observation: Observation, blocked: &mut Blocked) -> ControlFlow<TestOut
 
     let passed = verdict.is_complete_except_rotations() && reaches_etcd(&status);
     let outcome = TestOutcome { passed, output: printable(&table(&status, &verdict, now)) };
-    let is_blocked = blocked.check(&verdict, Instant::now()).is_some();
+    let is_blocked = blocked.observe(&verdict, Instant::now()).is_some();
     if passed || is_blocked { ControlFlow::Break(outcome) } else { ControlFlow::Continue(outcome) }
 }
 
@@ -61,8 +61,9 @@ pub struct Blocked {
 }
 
 impl Blocked {
-    /// Returns the problems because of which the change cannot complete, once they have lasted.
-    pub fn check<'a>(&mut self, verdict: &'a Verdict, now: Instant) -> Option<Vec<&'a Finding>> {
+    /// Notes the latest verdict. Returns the problems because of which the change cannot complete,
+    /// once they have lasted.
+    pub fn observe<'a>(&mut self, verdict: &'a Verdict, now: Instant) -> Option<Vec<&'a Finding>> {
         let fatal: Vec<_> = verdict.problems.iter().filter(|it| it.problem.on_wait == OnWait::Fail).collect();
         if fatal.is_empty() {
             self.since = None;
@@ -110,10 +111,10 @@ mod tests {
         let start = Instant::now();
         let mut blocked = Blocked::default();
 
-        assert_eq!(blocked.check(&rejected, start), None);
-        assert_eq!(blocked.check(&verdict(Vec::new()), start + FAIL_AFTER), None);
-        assert_eq!(blocked.check(&rejected, start + FAIL_AFTER * 2), None);
-        let error = problem_list(blocked.check(&rejected, start + FAIL_AFTER * 3).unwrap());
+        assert_eq!(blocked.observe(&rejected, start), None);
+        assert_eq!(blocked.observe(&verdict(Vec::new()), start + FAIL_AFTER), None);
+        assert_eq!(blocked.observe(&rejected, start + FAIL_AFTER * 2), None);
+        let error = problem_list(blocked.observe(&rejected, start + FAIL_AFTER * 3).unwrap());
         assert!(error.contains("serviceSubnets has changed") && error.contains("undo the change"), "{error}");
     }
 }

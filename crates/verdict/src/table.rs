@@ -10,22 +10,77 @@ use time::OffsetDateTime;
 use crate::row::{ControlPlaneStatus, InstanceStatus};
 use crate::verdict::{Finding, Health, Verdict};
 
-/// The reason comes last, so that it can be cut.
-const HEADINGS: [&str; 9] =
-    ["NAME", "STATE", "READY", "LEADER", "RESTARTS", "SINCE", "CERT EXPIRY", "NODE", "REASON"];
 /// The columns that a narrow terminal loses, in that order. The problems repeat every reason that
 /// matters.
-const OPTIONAL: [&str; 6] = ["CERT EXPIRY", "SINCE", "NODE", "RESTARTS", "REASON", "STATE"];
-/// The most columns of the text around the table.
+const OPTIONAL: [Column; 6] =
+    [Column::CertExpiry, Column::Since, Column::Node, Column::Restarts, Column::Reason, Column::State];
+/// The greatest width of the text around the table.
 const TEXT_WIDTH: usize = 100;
-/// The most columns of a table that is not shown in a terminal, unless that leaves the reason less than
-/// [`MIN_REASON_WIDTH`].
+/// The greatest width of a table that is not shown in a terminal, unless that leaves the reason less
+/// than [`MIN_REASON_WIDTH`].
 const TABLE_WIDTH: usize = 120;
 const MIN_REASON_WIDTH: usize = 24;
 /// A `max_length` that cuts nothing.
 const UNCUT: usize = usize::MAX;
 /// The most characters of the first line. That fits a cause with three names of Pods or nodes.
 const HEADLINE_LENGTH: usize = 240;
+
+/// A column of the table of instances.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Column {
+    Name,
+    State,
+    Ready,
+    Leader,
+    Restarts,
+    Since,
+    CertExpiry,
+    Node,
+    Reason,
+}
+
+impl Column {
+    /// The reason comes last, so that it can be cut.
+    const ALL: [Self; 9] = [
+        Self::Name,
+        Self::State,
+        Self::Ready,
+        Self::Leader,
+        Self::Restarts,
+        Self::Since,
+        Self::CertExpiry,
+        Self::Node,
+        Self::Reason,
+    ];
+
+    fn heading(self) -> &'static str {
+        match self {
+            Self::Name => "NAME",
+            Self::State => "STATE",
+            Self::Ready => "READY",
+            Self::Leader => "LEADER",
+            Self::Restarts => "RESTARTS",
+            Self::Since => "SINCE",
+            Self::CertExpiry => "CERT EXPIRY",
+            Self::Node => "NODE",
+            Self::Reason => "REASON",
+        }
+    }
+
+    fn cell(self, row: &InstanceStatus, now: OffsetDateTime) -> String {
+        match self {
+            Self::Name => row.name.clone(),
+            Self::State => row.state.to_string(),
+            Self::Ready => yes_or_no(row.ready).to_owned(),
+            Self::Leader => row.leader.map_or("", yes_or_no).to_owned(),
+            Self::Restarts => restarts(row),
+            Self::Since => row.since.map_or(String::new(), |since| rounded(now - since)),
+            Self::CertExpiry => first_expiry(row, now),
+            Self::Node => row.node.clone().unwrap_or_default(),
+            Self::Reason => shown_reason(row).to_owned(),
+        }
+    }
+}
 
 /// The size of a terminal.
 #[derive(Debug, Clone, Copy)]
@@ -58,8 +113,8 @@ pub fn table_for_terminal(
     now: OffsetDateTime,
     screen: Option<Screen>,
 ) -> String {
-    let columns = screen.map(|it| it.columns);
-    let width = columns.map_or(TEXT_WIDTH, |columns| columns.clamp(MIN_REASON_WIDTH, TEXT_WIDTH));
+    let screen_width = screen.map(|it| it.columns);
+    let width = screen_width.map_or(TEXT_WIDTH, |it| it.clamp(MIN_REASON_WIDTH, TEXT_WIDTH));
 
     let mut instances: Vec<_> = status.instances.iter().collect();
     // The instances at fault come first.
@@ -72,7 +127,7 @@ pub fn table_for_terminal(
 
     let mut text = join_sections(&[
         headline(verdict),
-        rows(&instances, now, columns),
+        rows(&instances, now, screen_width),
         notes(status, width) + &progress,
         paragraphs(&problems, width, UNCUT),
     ]);
@@ -91,7 +146,7 @@ pub fn table_for_terminal(
         );
         text = join_sections(&[
             headline(verdict),
-            rows(&most_important(&instances, row_count, verdict), now, columns),
+            rows(&most_important(&instances, row_count, verdict), now, screen_width),
             paragraphs(&problems[..problem_count], width, HEADLINE_LENGTH),
             footer,
         ]);
@@ -235,44 +290,49 @@ fn is_about_its_instance(reason: Reason) -> bool {
     )
 }
 
-/// Formats the instances as a table. `columns` is the width of the terminal, if there is one. A table
-/// that is too wide for it loses [`OPTIONAL`] columns.
-fn rows(instances: &[&InstanceStatus], now: OffsetDateTime, columns: Option<usize>) -> String {
+/// Formats the instances as a table. A table that is too wide for the terminal, if there is one,
+/// loses [`OPTIONAL`] columns.
+fn rows(instances: &[&InstanceStatus], now: OffsetDateTime, screen_width: Option<usize>) -> String {
     if instances.is_empty() {
         return String::new();
     }
 
-    let cells: Vec<_> = instances.iter().map(|status| cells(status, now)).collect();
-    let has_nodes = instances.iter().any(|status| status.node.is_some());
-    let mut omitted = if has_nodes { Vec::new() } else { vec!["NODE"] };
-    let mut text = aligned(&cells, &omitted);
+    let mut columns = Column::ALL.to_vec();
+    if instances.iter().all(|row| row.node.is_none()) {
+        columns.retain(|column| *column != Column::Node);
+    }
+    let mut text = aligned(instances, &columns, now);
 
-    for heading in OPTIONAL {
-        if columns.is_some_and(|columns| min_width(&text) > columns) {
-            omitted.push(heading);
-            text = aligned(&cells, &omitted);
+    for optional in OPTIONAL {
+        if screen_width.is_some_and(|available| min_width(&text) > available) {
+            columns.retain(|column| *column != optional);
+            text = aligned(instances, &columns, now);
         }
     }
 
-    let width = columns.unwrap_or(TABLE_WIDTH.max(min_width(&text))).max(MIN_REASON_WIDTH);
+    let width = screen_width.unwrap_or(TABLE_WIDTH.max(min_width(&text))).max(MIN_REASON_WIDTH);
     text.lines().map(|line| cut(line.trim_end(), width) + "\n").collect()
 }
 
 /// Returns the width that aligned rows need if their reasons are cut to [`MIN_REASON_WIDTH`].
 fn min_width(aligned_rows: &str) -> usize {
     let heading = aligned_rows.lines().next().unwrap_or_default();
-    heading.find("REASON").map_or(heading.len(), |start| start + MIN_REASON_WIDTH)
+    heading.find(Column::Reason.heading()).map_or(heading.len(), |start| start + MIN_REASON_WIDTH)
 }
 
-fn aligned(rows: &[[String; 9]], omitted: &[&str]) -> String {
-    let mut writer = TabWriter::new(Vec::new());
-    for row in std::iter::once(&HEADINGS.map(str::to_owned)).chain(rows) {
-        let shown = row.iter().zip(HEADINGS).filter(|(_, heading)| !omitted.contains(heading));
-        let shown: Vec<String> = shown.map(|(cell, _)| one_line(cell)).collect();
-        // Writing to a Vec cannot fail.
-        let _ = writeln!(writer, "{}", shown.join("\t"));
+fn aligned(instances: &[&InstanceStatus], columns: &[Column], now: OffsetDateTime) -> String {
+    let headings: Vec<_> = columns.iter().map(|column| column.heading()).collect();
+    let mut lines = vec![headings.join("\t")];
+    for row in instances {
+        let cells: Vec<_> = columns.iter().map(|column| one_line(&column.cell(row, now))).collect();
+        lines.push(cells.join("\t"));
     }
 
+    let mut writer = TabWriter::new(Vec::new());
+    for line in lines {
+        // Writing to a Vec cannot fail.
+        let _ = writeln!(writer, "{line}");
+    }
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
 }
 
@@ -328,33 +388,27 @@ fn wrapped(text: &str, indent: &str, width: usize) -> String {
     textwrap::fill(&one_line(text), options) + "\n"
 }
 
-fn cells(status: &InstanceStatus, now: OffsetDateTime) -> [String; 9] {
-    let leader = status.leader.map_or("", |leads| if leads { "yes" } else { "no" });
-    let since = status.since.map_or(String::new(), |since| rounded(now - since));
-    let expires = match status.certificates.iter().map(|certificate| certificate.not_after).min() {
+fn yes_or_no(answer: bool) -> &'static str {
+    if answer { "yes" } else { "no" }
+}
+
+/// Formats when the first of the instance's certificates expires.
+fn first_expiry(row: &InstanceStatus, now: OffsetDateTime) -> String {
+    match row.certificates.iter().map(|certificate| certificate.not_after).min() {
         None => String::new(),
         Some(end) if end <= now => "EXPIRED".to_owned(),
         Some(end) => format!("in {}", rounded(end - now)),
-    };
-    let reason = if status.signals.unresponsive {
+    }
+}
+
+fn shown_reason(row: &InstanceStatus) -> &str {
+    if row.signals.unresponsive {
         "it does not respond"
-    } else if status.ready && status.signals.is_slow() {
+    } else if row.ready && row.signals.is_slow() {
         "slow to respond"
     } else {
-        status.reason.as_str()
-    };
-
-    [
-        status.name.clone(),
-        status.state.to_string(),
-        if status.ready { "yes" } else { "no" }.to_owned(),
-        leader.to_owned(),
-        restarts(status),
-        since,
-        expires,
-        status.node.clone().unwrap_or_default(),
-        reason.to_owned(),
-    ]
+        &row.reason
+    }
 }
 
 /// Formats the child's restart count, and the supervisor's if it is not zero.

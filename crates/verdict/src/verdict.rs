@@ -106,7 +106,7 @@ impl Verdict {
 
     fn from_problems(status: &ControlPlaneStatus, all: Vec<Located<'_>>) -> Self {
         let mut findings = Vec::new();
-        for (mut problem, instance) in all {
+        for Located { mut problem, instance } in all {
             let name = instance.map(|it| it.name.as_str());
             status.installation.adapt(&mut problem, name);
             findings.push(Finding { problem, instances: name.into_iter().map(str::to_owned).collect() });
@@ -220,20 +220,20 @@ impl fmt::Display for Finding {
 /// Returns the cause of a problem in its place, or the problem itself if it follows from no other. The
 /// cause takes over `effect` and `on_wait`, so that no condition and no result of `wait` changes.
 fn replaced_by_cause<'a>(located: &Located<'a>, causes: &Causes<'a>) -> Located<'a> {
-    let (problem, instance) = located;
+    let Located { problem, instance } = located;
     match causes.of(problem, *instance) {
-        Some(cause) => (Problem { effect: problem.effect, on_wait: problem.on_wait, ..cause.clone() }, None),
-        None => (problem.clone(), *instance),
+        Some(cause) => Located::in_control_plane(Problem {
+            effect: problem.effect,
+            on_wait: problem.on_wait,
+            ..cause.clone()
+        }),
+        None => Located { problem: problem.clone(), instance: *instance },
     }
 }
 
-/// Locates a problem that belongs to no instance.
-fn in_control_plane<'a>(problem: Problem) -> Located<'a> {
-    (problem, None)
-}
-
 fn all_problems(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Located<'_>> {
-    let mut all: Vec<_> = problems::of_control_plane(status, now).into_iter().map(in_control_plane).collect();
+    let mut all: Vec<_> =
+        problems::of_control_plane(status, now).into_iter().map(Located::in_control_plane).collect();
     // One remedy is enough for a control plane that was stopped.
     if status.is_stopped() || status.is_paused() {
         return all;
@@ -242,10 +242,11 @@ fn all_problems(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Located
     let mut of_instances = Vec::new();
     for instance in &status.instances {
         let problems = problems::of_instance(instance, status, now);
-        of_instances.extend(problems.into_iter().map(|problem| (problem, Some(instance))));
+        of_instances
+            .extend(problems.into_iter().map(|problem| Located { problem, instance: Some(instance) }));
     }
 
-    all.extend(outage::find(status, &of_instances).map(in_control_plane));
+    all.extend(outage::find(status, &of_instances).map(Located::in_control_plane));
     all.extend(of_instances);
     all
 }

@@ -111,7 +111,7 @@ impl RestoreCommand {
         let mut planned = Restore::plan(&self.source).await?;
         // This control plane's name in the store.
         let name = format!("{}.{}", api.namespace(), self.release);
-        planned.check_destination(&name, self.backup.as_ref(), &self.accepted).await?;
+        planned.prepare_for(&name, self.backup.as_ref(), &self.accepted).await?;
 
         tracing::info!(state = %planned, "downloading the backup");
         self.report(api, objects, &format!("downloading {planned}"), BTreeMap::new()).await?;

@@ -30,6 +30,13 @@ impl<'a> Summary<'a> {
         }
     }
 
+    /// Whether the timeline belongs to the restored cluster, under its old name or under `new_name`.
+    /// Another data key means another cluster, even under the same name.
+    fn is_related_to(&self, restored: Summary<'_>, new_name: &str) -> bool {
+        let has_name = self.cluster == new_name || self.cluster == restored.cluster;
+        has_name && self.key_index == restored.key_index
+    }
+
     /// Whether the timeline was still written after `time`. False for a timeline without data.
     fn was_active_after(&self, time: OffsetDateTime) -> bool {
         self.last_active.is_some_and(|last| last > time)
@@ -54,29 +61,48 @@ pub(super) struct Decision {
     pub(super) later: Vec<(usize, Relation)>,
 }
 
+/// A timeline that is related to the restored one, or that timeline itself.
+struct Related<'a> {
+    /// Its index in the input of [`decide`].
+    input_index: usize,
+    timeline: Summary<'a>,
+}
+
 /// Decides for a restore of `restored` into the control plane `name`. `timelines` are those of the
 /// source's store and of that control plane's own store, and include `restored`.
 pub(super) fn decide(restored: Summary<'_>, name: &str, timelines: &[Summary<'_>]) -> Decision {
-    // Only timelines with one of the two names and with the same data key count. Another data key
-    // means another cluster, even under the same name.
-    let mut related: Vec<_> = timelines.iter().enumerate().collect();
-    related.retain(|(_, it)| it.cluster == name || it.cluster == restored.cluster);
-    related.retain(|(_, it)| it.key_index == restored.key_index);
+    let related: Vec<_> = timelines
+        .iter()
+        .enumerate()
+        .map(|(input_index, &timeline)| Related { input_index, timeline })
+        .filter(|it| it.timeline.is_related_to(restored, name))
+        .collect();
 
     // Revocations count from all of them, and rotations only from the later ones.
     let admin_kubeconfig =
-        related.iter().map(|(_, it)| it.admin_kubeconfig).fold(restored.admin_kubeconfig, u64::max);
+        related.iter().map(|it| it.timeline.admin_kubeconfig).fold(restored.admin_kubeconfig, u64::max);
 
-    related.retain(|(_, it)| it.created >= restored.created);
-    related.sort_by_key(|(_, it)| it.created);
+    let mut since_restored: Vec<_> =
+        related.into_iter().filter(|it| it.timeline.created >= restored.created).collect();
+    since_restored.sort_by_key(|it| it.timeline.created);
 
-    // Position 0 is the restored timeline itself, so it is always skipped.
-    let first = related.len().saturating_sub(MAX_LATER_TIMELINES).max(1);
-    let later = related.iter().enumerate().skip(first).map(|(position, (index, timeline))| {
-        let overlaps = related[..position].iter().any(|(_, it)| it.was_active_after(timeline.created));
-        (*index, if overlaps { Relation::Concurrent } else { Relation::Successor })
-    });
-    Decision { admin_kubeconfig, later: later.collect() }
+    // The oldest is the restored timeline itself, so at least that one is skipped.
+    let skipped = since_restored.len().saturating_sub(MAX_LATER_TIMELINES).max(1);
+    let mut later = Vec::new();
+    for (earlier_count, entry) in since_restored.iter().enumerate().skip(skipped) {
+        let earlier = &since_restored[..earlier_count];
+        later.push((entry.input_index, relation(entry.timeline, earlier)));
+    }
+    Decision { admin_kubeconfig, later }
+}
+
+/// How `timeline` relates to the timelines that began before it.
+fn relation(timeline: Summary<'_>, earlier: &[Related<'_>]) -> Relation {
+    if earlier.iter().any(|it| it.timeline.was_active_after(timeline.created)) {
+        Relation::Concurrent
+    } else {
+        Relation::Successor
+    }
 }
 
 #[cfg(test)]

@@ -50,7 +50,7 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
             service.record(Task::Base, Box::pin(take_due_base(service, session, reason)).await);
             tokio::time::sleep(backoff.next_delay()).await;
         } else {
-            service.succeeded(Task::Base);
+            service.record_success(Task::Base);
             backoff.reset();
             let _either = tokio::time::timeout(CHECK_INTERVAL.min(interval), timeline.changed()).await;
         }
@@ -143,8 +143,8 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
     })?;
 
     // The snapshot and its manifest.
-    service.uploaded();
-    service.uploaded();
+    service.count_upload();
+    service.count_upload();
     tracing::info!(
         revision = point.revision,
         size = base.manifest.size,

@@ -86,28 +86,34 @@ pub async fn send(runtime_directory: &Path, request: Request) -> Result<Response
 
 /// Serves one restore and one other command at a time. Neither waits for the other.
 pub(crate) async fn serve(service: &Service, listener: &UnixListener) -> Infallible {
-    let restores = Mutex::new(());
-    let commands = Mutex::new(());
+    let turns = Turns::default();
+    let serve_one = async |client: &mut Channel| serve_client(service, &turns, client).await;
+    channel::serve_concurrently(listener, IDLE_TIMEOUT, serve_one).await
+}
 
-    let session = async |client: &mut Channel| -> Result<(), SessionError> {
-        let (purpose, _) = client.receive::<Purpose>().await?;
-        match purpose {
-            Purpose::Restore => {
-                let _held = client.lock(&restores).await?;
-                service.expects_restore.set(true);
-                Box::pin(in_place::respond(service, client)).await
-            }
-            Purpose::Command(request) => {
-                // Commands queue, because each one can hold a listing of the store in memory.
-                let held = commands.lock().await;
-                let response = Box::pin(respond(service, request)).await;
-                drop(held);
-                Ok(client.send(response, &[]).await?)
-            }
+/// The locks that let the clients of each [`Purpose`] take turns.
+#[derive(Default)]
+struct Turns {
+    restores: Mutex<()>,
+    commands: Mutex<()>,
+}
+
+async fn serve_client(service: &Service, turns: &Turns, client: &mut Channel) -> Result<(), SessionError> {
+    let (purpose, _) = client.receive::<Purpose>().await?;
+    match purpose {
+        Purpose::Restore => {
+            let _held = client.lock(&turns.restores).await?;
+            service.expects_restore.set(true);
+            Box::pin(in_place::respond(service, client)).await
         }
-    };
-
-    channel::serve_concurrently(listener, IDLE_TIMEOUT, session).await
+        Purpose::Command(request) => {
+            // Commands queue, because each one can hold a listing of the store in memory.
+            let held = turns.commands.lock().await;
+            let response = Box::pin(respond(service, request)).await;
+            drop(held);
+            Ok(client.send(response, &[]).await?)
+        }
+    }
 }
 
 async fn respond(service: &Service, request: Request) -> Response {
@@ -125,7 +131,7 @@ async fn verify_timeline(service: &Service, session: &Session) -> Result<Respons
     let verify::Report { mut text, is_intact } = verify::verify_all(service, session).await?;
 
     // This only adds a warning, so a failed check does not fail the verification.
-    if let Ok(Some(newer)) = newer_timeline::check(service, session).await {
+    if let Ok(Some(newer)) = newer_timeline::find_and_report(service, session).await {
         text = format!("{text}Warning: {}.\n", Error::NewerTimeline(newer));
     }
     Ok(Response { success: is_intact, text })
@@ -135,7 +141,7 @@ async fn flush(service: &Service) -> Result<Response, Error> {
     let StoredState { timeline, revision } = store_last_write(service, LOG_TIMEOUT).await?;
 
     // The target of a move would reject these values, and the source would already be stopped.
-    if let Some(newer) = service.in_session(newer_timeline::check).await? {
+    if let Some(newer) = service.in_session(newer_timeline::find_and_report).await? {
         return Err(Error::NewerTimeline(newer));
     }
 

@@ -31,6 +31,8 @@ const EXPIRED_LEASE_TTL: i64 = 60;
 /// The maximum number of leases whose TTL is cached. An API server uses each lease for at most a
 /// minute, so few are in use at a time.
 const CACHED_LEASES: usize = 1024;
+/// The lease ID of a key that has no lease.
+const NO_LEASE: i64 = 0;
 
 pub(crate) struct Connection {
     client: MemberClient,
@@ -138,7 +140,8 @@ impl Member for Connection {
         let mut client = self.client.inner().watch_client().max_decoding_message_size(MAX_RESPONSE_SIZE);
         let stream = self.request("watch etcd", client.watch("", Some(options))).await?;
 
-        let watch = Watch { member: self, stream, leases: HashMap::new(), incomplete: None, keys: None };
+        let watch =
+            Watch { member: self, stream, lease_ttls: HashMap::new(), incomplete: None, key_space: None };
         let responses = stream::try_unfold(watch, |mut watch| async {
             let response = watch.next().await?;
             Ok(response.map(|watched| (watched, watch)))
@@ -172,6 +175,8 @@ impl Member for Connection {
             Ok(status) if status.has_errors => {
                 // Only a confirmed alarm stops a snapshot, so a failed request counts as no alarm.
                 let alarms = self.client.alarms(REQUEST_TIMEOUT).await.unwrap_or_default();
+                // The leader's supervisor announces an urgent defragmentation as a NOSPACE alarm of
+                // a made-up member, because a full etcd lets a client store nothing else.
                 if alarms.no_space.contains(&URGENT_DEFRAGMENTATION) {
                     Err(Error::DefragmentationFirst)
                 } else {
@@ -193,11 +198,11 @@ struct Watch<'a> {
     member: &'a Connection,
     stream: WatchStream,
     /// The granted lifetime of each recently used lease.
-    leases: HashMap<i64, i64>,
+    lease_ttls: HashMap<i64, i64>,
     /// The last revision of a fragment, which the next response may continue.
     incomplete: Option<Transaction>,
     /// Where the API servers store their objects, once that is known.
-    keys: Option<KeySpace>,
+    key_space: Option<KeySpace>,
 }
 
 impl Watch<'_> {
@@ -219,13 +224,19 @@ impl Watch<'_> {
         // the watch has reached.
         for event in response.events() {
             let pair = event.kv().ok_or_else(|| member.error("watch etcd", "an event has no key"))?;
+            self.discover_key_space(pair).await;
+            let lease = self.look_up_lease(pair.lease()).await?;
+
+            let change = to_change(event.event_type(), pair, lease);
+            let is_urgent = self.is_urgent(pair);
             let revision = pair.mod_revision();
-            let same = transactions.pop_if(|last| last.revision == revision);
-            let mut transaction =
-                same.unwrap_or(Transaction { revision, changes: Vec::new(), is_urgent: false });
-            transaction.is_urgent |= !is_transient(member, pair, &mut self.keys).await;
-            transaction.changes.push(change(member, event.event_type(), pair, &mut self.leases).await?);
-            transactions.push(transaction);
+            match transactions.last_mut() {
+                Some(last) if last.revision == revision => {
+                    last.changes.push(change);
+                    last.is_urgent |= is_urgent;
+                }
+                _ => transactions.push(Transaction { revision, changes: vec![change], is_urgent }),
+            }
         }
 
         if response.0.fragment {
@@ -233,41 +244,59 @@ impl Watch<'_> {
         }
         Ok(Some(Watched::Transactions(transactions)))
     }
-}
 
-/// Returns whether a change only renews a Lease or affects an Event. False while the key space is
-/// unknown, which only stores the change sooner.
-///
-/// A watch can begin before the API servers have written anything. `keys` is therefore looked up at the
-/// first change that is transient under some prefix.
-async fn is_transient(member: &Connection, pair: &KeyValue, keys: &mut Option<KeySpace>) -> bool {
-    // A delete has the version 0.
-    let is_transient_in = |keys: &KeySpace| keys.is_transient(pair.key(), pair.version());
-    if keys.is_none() && KeySpace::candidates(pair.key()).iter().any(is_transient_in) {
-        *keys = Box::pin(member.client.find_key_space(&KeySpace::default())).await.ok().flatten();
-    }
-    keys.as_ref().is_some_and(is_transient_in)
-}
-
-/// Converts an event. An event names its lease, but not the lease's lifetime.
-async fn change(
-    member: &Connection,
-    kind: EventType,
-    pair: &KeyValue,
-    leases: &mut HashMap<i64, i64>,
-) -> Result<Change, Error> {
-    let id = pair.lease();
-    // The ID 0 means that the key has no lease.
-    if id != 0 && !leases.contains_key(&id) {
-        let mut client = member.client.inner().lease_client();
-        let granted = member.request("look up a lease", client.time_to_live(id, None)).await?.granted_ttl();
-        if leases.len() >= CACHED_LEASES {
-            leases.clear();
+    /// Asks etcd for the key space if it is unknown, and `pair` is transient under some prefix. A watch
+    /// can begin before the API servers have written anything, so this cannot be done at its start.
+    async fn discover_key_space(&mut self, pair: &KeyValue) {
+        if self.key_space.is_some() {
+            return;
         }
-        leases.insert(id, if granted > 0 { granted } else { EXPIRED_LEASE_TTL });
+
+        let may_be_transient = KeySpace::candidates(pair.key()).iter().any(|it| is_transient(pair, it));
+        if may_be_transient {
+            let found = Box::pin(self.member.client.find_key_space(&KeySpace::default())).await;
+            // After an error, the key space stays unknown, and the next such change asks again.
+            self.key_space = found.ok().flatten();
+        }
     }
 
-    let lease = leases.get(&id).map(|ttl| Lease { id, ttl: *ttl });
-    let value = (kind == EventType::Put).then(|| Bytes::copy_from_slice(pair.value()));
-    Ok(Change { key: Bytes::copy_from_slice(pair.key()), value, lease })
+    /// Whether a change must be stored soon. All changes are urgent while the key space is unknown.
+    fn is_urgent(&self, pair: &KeyValue) -> bool {
+        self.key_space.as_ref().is_none_or(|key_space| !is_transient(pair, key_space))
+    }
+
+    /// Returns a lease with its lifetime, which an event lacks. Asks etcd unless the lease is cached.
+    async fn look_up_lease(&mut self, id: i64) -> Result<Option<Lease>, Error> {
+        if id == NO_LEASE {
+            return Ok(None);
+        }
+        if let Some(&ttl) = self.lease_ttls.get(&id) {
+            return Ok(Some(Lease { id, ttl }));
+        }
+
+        let mut client = self.member.client.inner().lease_client();
+        let granted =
+            self.member.request("look up a lease", client.time_to_live(id, None)).await?.granted_ttl();
+        let ttl = if granted > 0 { granted } else { EXPIRED_LEASE_TTL };
+
+        if self.lease_ttls.len() >= CACHED_LEASES {
+            self.lease_ttls.clear();
+        }
+        self.lease_ttls.insert(id, ttl);
+        Ok(Some(Lease { id, ttl }))
+    }
+}
+
+/// Whether a change only renews a Lease or affects an Event in `key_space`.
+fn is_transient(pair: &KeyValue, key_space: &KeySpace) -> bool {
+    // A delete has the version 0.
+    key_space.is_transient(pair.key(), pair.version())
+}
+
+fn to_change(kind: EventType, pair: &KeyValue, lease: Option<Lease>) -> Change {
+    let value = match kind {
+        EventType::Put => Some(Bytes::copy_from_slice(pair.value())),
+        EventType::Delete => None,
+    };
+    Change { key: Bytes::copy_from_slice(pair.key()), value, lease }
 }

@@ -41,7 +41,7 @@ pub(crate) async fn follow(service: &Service, session: &Session) {
             Ok(()) => {}
             Err(Error::Diverged) => return,
             Err(error) => {
-                service.failed(Task::Watch, &error);
+                service.record_failure(Task::Watch, &error);
                 tokio::time::sleep(backoff.next_delay()).await;
             }
         }
@@ -158,7 +158,7 @@ impl Follower<'_> {
             return Err(error);
         }
 
-        self.service.failed(Task::Watch, &error);
+        self.service.record_failure(Task::Watch, &error);
         self.session.change_log(Log::disconnected);
 
         let began = Instant::now();
@@ -171,7 +171,7 @@ impl Follower<'_> {
                 (Ok(revision), _) => {
                     // The same watch is still open, so the history needs no new comparison.
                     self.session.change_log(Log::confirm);
-                    self.service.succeeded(Task::Watch);
+                    self.service.record_success(Task::Watch);
                     return Ok(revision);
                 }
                 (Err(_), Ok(other)) if other.revision() > self.position.get() => break,
@@ -195,7 +195,7 @@ impl Follower<'_> {
                 Watched::Transactions(transactions) => transactions,
                 Watched::Compacted(oldest) => return Ok(WatchEnd::Compacted(oldest)),
             };
-            self.service.succeeded(Task::Watch);
+            self.service.record_success(Task::Watch);
 
             for transaction in transactions {
                 // A skipped revision is handled like a compaction, because the log must be consecutive.

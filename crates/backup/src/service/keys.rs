@@ -39,8 +39,9 @@ struct Unread {
     since: Instant,
 }
 
-/// Reads the published generations, named as in a bundle, and records the admin kubeconfig number.
-fn read_published(service: &Service) -> BTreeMap<String, u64> {
+/// Reads the published generations, and notes their admin kubeconfig number in [`Service::revocation`].
+/// Returns them with the names that they have in a bundle.
+fn refresh_published(service: &Service) -> BTreeMap<String, u64> {
     let published = service.environment.published();
     let mut generations = published.key_sets;
     if let Some(number) = published.admin_kubeconfig {
@@ -53,7 +54,7 @@ fn read_published(service: &Service) -> BTreeMap<String, u64> {
 /// Waits until the running tasks have stored the published admin kubeconfig number and, if possible, the
 /// current records.
 pub(crate) async fn flush(service: &Service) {
-    read_published(service);
+    refresh_published(service);
     if service.revocation.get().is_pending() {
         tracing::info!("delaying shutdown to store the revocation of the admin kubeconfigs");
     }
@@ -88,44 +89,58 @@ pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infal
     loop {
         let mut unread = None;
         let was_requested = *service.bundle_requested.borrow();
-        let seen = service
+        let handled = service
             .retry(Task::Keys, async || {
-                store_bundle(service, session, read_published(service), &mut unread, &mut stored_record).await
+                let published = refresh_published(service);
+                store_bundle(service, session, &published, &mut unread, &mut stored_record).await?;
+                Ok(published)
             })
             .await;
         if was_requested {
             service.bundle_requested.send_replace(false);
         }
 
-        // Waits for a reason to fetch again: a due poll, other generations, a lost bundle or a
-        // flush.
-        let next_poll = Instant::now() + POLL_INTERVAL;
-        while Instant::now() < next_poll
-            && read_published(service) == seen
-            && session.timeline.borrow().newest_bundle().is_some()
-        {
-            tokio::select! {
-                biased;
-                () = until_requested_is(service, true) => break,
-                () = base_wait::next_tick(CHECK_INTERVAL) => {}
-            }
+        until_fetch_is_due(service, session, &handled).await;
+    }
+}
+
+/// Waits until a poll is due, the published generations differ from `handled`, the newest bundle is
+/// lost, or a flush requests a bundle.
+async fn until_fetch_is_due(service: &Service, session: &Session, handled: &BTreeMap<String, u64>) {
+    let next_poll = Instant::now() + POLL_INTERVAL;
+    while Instant::now() < next_poll {
+        let published = refresh_published(service);
+        if published != *handled || session.timeline.borrow().newest_bundle().is_none() {
+            return;
+        }
+
+        tokio::select! {
+            biased;
+            () = until_requested_is(service, true) => return,
+            () = base_wait::next_tick(CHECK_INTERVAL) => {}
         }
     }
 }
 
-/// Stores the current bundle unless the timeline ends with it. Returns `published`.
+/// Stores the current bundle unless the timeline ends with it.
 ///
 /// `stored_record` is the ID of the settings record in the last upload. A bundle's name lacks it, so a new
 /// process stores the record again.
 async fn store_bundle(
     service: &Service,
     session: &Session,
-    published: BTreeMap<String, u64>,
+    published: &BTreeMap<String, u64>,
     unread: &mut Option<Unread>,
     stored_record: &mut Option<String>,
-) -> Result<BTreeMap<String, u64>, Error> {
+) -> Result<(), Error> {
     let keys = service.environment.backup_keys().await?;
-    check_keys(service, &keys, &published)?;
+    // A restore takes CAs and revocations from the newest bundle, so an older one must not follow it.
+    if is_outdated(&keys, published) {
+        // Another replica may already have the published keys.
+        service.environment.reconnect_authority();
+        return Err(Error::InvalidKeys("keys that are older than the published ones"));
+    }
+    check_identity(service, &keys)?;
 
     let now = whole_milliseconds(service.time().time);
     // A daily copy keeps the bundle as young as the newest base, so that no expiry rule takes it first.
@@ -143,19 +158,16 @@ async fn store_bundle(
     }
 
     confirm_generations(service, &keys);
-    Ok(published)
+    Ok(())
 }
 
-/// Rejects keys that must not be added to the timeline.
-fn check_keys(service: &Service, keys: &BackupKeys, published: &BTreeMap<String, u64>) -> Result<(), Error> {
-    // A restore takes CAs and revocations from the newest bundle, so an older one must not follow it.
-    let is_outdated =
-        published.iter().any(|(set, known)| keys.generations.get(set).is_some_and(|offered| offered < known));
-    if is_outdated {
-        service.environment.reconnect_authority();
-        return Err(Error::InvalidKeys("keys that are older than the published ones"));
-    }
+/// Whether any generation in `keys` is older than the published one.
+fn is_outdated(keys: &BackupKeys, published: &BTreeMap<String, u64>) -> bool {
+    published.iter().any(|(set, known)| keys.generations.get(set).is_some_and(|offered| offered < known))
+}
 
+/// Rejects keys with another data identity than that of the timeline.
+fn check_identity(service: &Service, keys: &BackupKeys) -> Result<(), Error> {
     if keys.identity.parse::<pki_age::Identity>()?.recipient() != service.key.identity.recipient() {
         return Err(Error::InvalidKeys("another data identity; delete this Pod to begin a new timeline"));
     }
@@ -199,8 +211,8 @@ async fn upload_bundle(
     }
 
     // Both copies.
-    service.uploaded();
-    service.uploaded();
+    service.count_upload();
+    service.count_upload();
     tracing::info!(revision = name.revision, id = name.id, "key bundle stored");
     session.change_timeline(|timeline| timeline.add_bundle(name));
     Ok(())

@@ -28,6 +28,20 @@ struct Oldest {
     urgent: Option<Moment>,
 }
 
+/// A sealed segment that waits for its upload.
+#[derive(Debug)]
+struct Queued {
+    segment: SealedSegment,
+    oldest: Oldest,
+}
+
+/// The result of a linearizable read.
+#[derive(Debug)]
+struct Read {
+    revision: i64,
+    sent: Moment,
+}
+
 #[derive(Debug)]
 pub(crate) struct Log {
     /// The last revision that was received. `None` if there is no log to continue.
@@ -45,15 +59,15 @@ pub(crate) struct Log {
     open: SegmentBuilder,
     /// `None` while the open segment is empty.
     open_oldest: Option<Oldest>,
-    sealed: VecDeque<(SealedSegment, Oldest)>,
+    sealed: VecDeque<Queued>,
     /// Every change before this moment has been received.
     complete_at: Moment,
     /// Whether changes may be arriving late. Set when the watch is lost, or has not reached one
     /// read's revision by the next read. Cleared when the watch has reached the revisions of all
     /// reads.
     is_behind: bool,
-    /// Revisions that etcd had at a moment and that have not been received yet, oldest first.
-    expected: VecDeque<(i64, Moment)>,
+    /// The reads whose revisions have not been received yet, oldest first.
+    expected: VecDeque<Read>,
 }
 
 impl Log {
@@ -106,7 +120,7 @@ impl Log {
     pub(crate) fn confirm(&mut self) {
         self.is_following = true;
         self.watches += 1;
-        self.check_expected();
+        self.advance_complete_at();
     }
 
     /// Adds the revision after the last one.
@@ -127,7 +141,7 @@ impl Log {
         self.open.push(revision);
         self.witness.push(revision.number, &revision.changes);
         self.received = Some(revision.number);
-        self.check_expected();
+        self.advance_complete_at();
 
         if self.open.is_full() { self.seal(identity) } else { Ok(()) }
     }
@@ -146,8 +160,8 @@ impl Log {
     pub(crate) fn etcd_has(&mut self, revision: i64, sent: Moment) {
         // An earlier read is still ahead of the watch.
         self.is_behind |= !self.expected.is_empty();
-        self.expected.push_back((revision, sent));
-        self.check_expected();
+        self.expected.push_back(Read { revision, sent });
+        self.advance_complete_at();
     }
 
     /// Records that no watch is known to continue the log.
@@ -159,14 +173,14 @@ impl Log {
 
     /// Advances `complete_at` to the last read whose revision has been received. This needs a
     /// confirmed watch, because a rolled-back etcd gives the same revisions to other changes.
-    fn check_expected(&mut self) {
+    fn advance_complete_at(&mut self) {
         if !self.is_following {
             return;
         }
         let Some(received) = self.received else { return };
 
-        while let Some((_, sent)) = self.expected.pop_front_if(|(revision, _)| *revision <= received) {
-            self.complete_at = sent;
+        while let Some(read) = self.expected.pop_front_if(|read| read.revision <= received) {
+            self.complete_at = read.sent;
             if self.expected.is_empty() {
                 self.is_behind = false;
             }
@@ -181,8 +195,8 @@ impl Log {
     /// When the next segment must be uploaded. `None` if everything is stored.
     /// A sealed or flushed segment is due at once, so its moment is in the past.
     pub(crate) fn due(&self, max_delay: Duration) -> Option<Moment> {
-        if let Some((_, oldest)) = self.sealed.front() {
-            return Some(oldest.any);
+        if let Some(queued) = self.sealed.front() {
+            return Some(queued.oldest.any);
         }
 
         let oldest = self.open_oldest?;
@@ -201,12 +215,12 @@ impl Log {
         if self.sealed.is_empty() {
             self.seal(identity)?;
         }
-        Ok(self.sealed.front().map(|(segment, _)| segment.clone()))
+        Ok(self.sealed.front().map(|queued| queued.segment.clone()))
     }
 
     /// Records that the store has the segment from [`Self::next_segment`].
     pub(crate) fn stored(&mut self) {
-        if let Some((segment, _)) = self.sealed.pop_front() {
+        if let Some(Queued { segment, .. }) = self.sealed.pop_front() {
             self.passed = self.passed.max(segment.name.last);
         }
     }
@@ -214,26 +228,28 @@ impl Log {
     /// Moves the open segment to the upload queue, unless it is empty.
     fn seal(&mut self, identity: &Identity) -> Result<(), AgeError> {
         let sealed = self.open.seal(identity)?;
-        self.sealed.extend(sealed.zip(self.open_oldest.take()));
+        if let (Some(segment), Some(oldest)) = (sealed, self.open_oldest.take()) {
+            self.sealed.push_back(Queued { segment, oldest });
+        }
         Ok(())
     }
 
     /// Whether nothing up to `revision` waits for an upload.
     pub(crate) fn has_uploaded(&self, revision: i64) -> bool {
-        let oldest_sealed = self.sealed.front().map(|(segment, _)| segment.name);
+        let oldest_sealed = self.sealed.front().map(|queued| queued.segment.name);
         let oldest_waiting = oldest_sealed.or(self.open.name());
         oldest_waiting.is_none_or(|name| name.first > revision)
     }
 
     /// The bytes of the compressed segments that wait for an upload.
     pub(crate) fn backlog(&self) -> usize {
-        self.sealed.iter().map(|(segment, _)| segment.content.len()).sum()
+        self.sealed.iter().map(|queued| queued.segment.content.len()).sum()
     }
 
     /// The recovery point objective (RPO) as achieved: the age of the oldest change that may be
     /// missing from the store, excluding transient ones. Zero if there is none.
     pub(crate) fn rpo(&self, now: Moment) -> Duration {
-        let waiting = self.sealed.iter().map(|(_, oldest)| oldest).chain(&self.open_oldest);
+        let waiting = self.sealed.iter().map(|queued| &queued.oldest).chain(&self.open_oldest);
         let unseen = self.is_behind.then_some(self.complete_at);
         let oldest_missing = waiting.filter_map(|oldest| oldest.urgent).chain(unseen).min();
         oldest_missing.map_or(Duration::ZERO, |happened| now - happened)

@@ -15,7 +15,7 @@ use crate::service::error::Error;
 use crate::service::session::Session;
 use crate::service::state::{Service, Task, signed};
 use crate::service::verify::Verifier;
-use crate::store::{ANCESTOR_PREFIX, SegmentBuilder, SegmentName, StoreError, retention};
+use crate::store::{ANCESTOR_PREFIX, Revision, SegmentBuilder, SegmentName, StoreError, retention};
 
 /// How often the clocks are compared, and how often the store's is read while they disagree.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible
     // Verification and merging continue from the newest base, or else from the very beginning.
     let newest_base = session.timeline.borrow().bases.last().map(|base| base.name);
     let mut verified_at = newest_base.map_or(OffsetDateTime::UNIX_EPOCH, |name| name.began);
-    let mut merged = newest_base.map_or(0, |name| name.start);
+    let mut merged_to = newest_base.map_or(0, |name| name.start);
     let mut previous_start: Option<OffsetDateTime> = None;
     // Frequent restarts must not always read the same share of the objects.
     let mut round = service.time().time.unix_timestamp().unsigned_abs() / interval.as_secs().max(1);
@@ -57,7 +57,7 @@ pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible
 
         // Not retried early: a bucket may forbid deletes, and each attempt reads a whole base.
         service.record(Task::Retention, Box::pin(prune(service, session, cutoff)).await);
-        service.record(Task::Merge, merge(service, session, &mut merged).await);
+        service.record(Task::Merge, merge(service, session, &mut merged_to).await);
         sleep(interval).await;
     }
 }
@@ -73,7 +73,7 @@ async fn retention_period(service: &Service) -> Option<time::Duration> {
 }
 
 /// Reports clocks that disagree, and keeps the measurement of the store's clock recent.
-pub(crate) async fn check_clocks(service: &Service) -> Infallible {
+pub(crate) async fn monitor_clocks(service: &Service) -> Infallible {
     let interval = service.settings.verify_interval;
     let mut measured = Instant::now();
     loop {
@@ -102,22 +102,22 @@ fn clock_difference(service: &Service) -> i64 {
 async fn verify(service: &Service, session: &Session, round: u64, since: OffsetDateTime) -> bool {
     let interval = service.settings.verify_interval;
     let began = Instant::now();
-    let attempt = async || {
-        let verifier = Verifier::new(service, session)?;
+    let mut backoff = Backoff::new(Duration::from_millis(500), interval / 10);
+    loop {
         // Each attempt first lists the timeline and reads its keys. If that works and the attempts
         // still fail, the cause is one object and not the store.
         let skips_unreadable = began.elapsed() > interval / 30;
-        verifier.round(round, since, skips_unreadable).await
-    };
+        let result = match Verifier::new(service, session) {
+            Ok(verifier) => Box::pin(verifier.round(round, since, skips_unreadable)).await,
+            Err(error) => Err(error),
+        };
 
-    let mut backoff = Backoff::new(Duration::from_millis(500), interval / 10);
-    while !service.record(Task::Verification, Box::pin(attempt()).await) {
-        if began.elapsed() >= interval {
-            return false;
+        let is_completed = service.record(Task::Verification, result);
+        if is_completed || began.elapsed() >= interval {
+            return is_completed;
         }
         sleep(backoff.next_delay()).await;
     }
-    true
 }
 
 /// Deletes what has been replaced. With a `cutoff`, also deletes what no state from then on needs.
@@ -127,13 +127,14 @@ async fn prune(service: &Service, session: &Session, cutoff: Option<OffsetDateTi
     let verifier = &mut Verifier::new(service, session)?;
 
     let abandoned = retention::abandoned(&session.timeline.borrow());
-    let merged = ignore_failed_delete(delete_merged(verifier).await);
-    let replaced = merged.and(ignore_failed_delete(delete(verifier, &abandoned).await));
+    let mut results = vec![ignore_failed_delete(delete_merged(verifier).await)];
+    results.push(ignore_failed_delete(delete(verifier, &abandoned).await));
 
-    let Some(cutoff) = cutoff else { return replaced };
-    let expired = delete_expired(verifier, cutoff).await;
-    let predecessors = delete_predecessors(verifier, cutoff).await;
-    replaced.and(expired).and(predecessors)
+    if let Some(cutoff) = cutoff {
+        results.push(delete_expired(verifier, cutoff).await);
+        results.push(delete_predecessors(verifier, cutoff).await);
+    }
+    results.into_iter().collect()
 }
 
 /// Turns a failed delete of replaced objects into a success. A bucket may lock young objects, so
@@ -153,7 +154,8 @@ async fn delete_merged(verifier: &mut Verifier<'_>) -> Result<(), Error> {
 
     // These were merged one round ago, so a restore that had planned with them has finished.
     for (cover, covered) in covers {
-        if verifier.segment_is_intact(&cover).await? {
+        let is_intact = verifier.verify_segment(&cover).await?;
+        if is_intact {
             let paths: Vec<_> = covered.iter().map(|segment| segment.name.path()).collect();
             delete(verifier, &paths).await?;
         }
@@ -169,9 +171,9 @@ async fn delete_expired(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime) -> 
     let expired = retention::expired(&verifier.session.timeline.borrow(), cutoff, keep_from);
     let Some(expired) = expired else { return Ok(()) };
 
-    let mut is_intact = verifier.base_is_intact(&expired.base).await?;
+    let mut is_intact = verifier.verify_base(&expired.base).await?;
     for segment in &expired.segments {
-        is_intact &= verifier.segment_is_intact(segment).await?;
+        is_intact &= verifier.verify_segment(segment).await?;
     }
     if !is_intact {
         return Ok(());
@@ -204,7 +206,9 @@ async fn delete_predecessors(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime
             continue;
         }
 
-        if verifier.base_is_intact(&base).await? {
+        // The old timeline is given up only if the base that replaces it can be read back.
+        let is_intact = verifier.verify_base(&base).await?;
+        if is_intact {
             store.delete(&old.id, &paths).await?;
             tracing::info!(timeline = old.id, objects = paths.len(), "expired timeline deleted");
         }
@@ -222,28 +226,24 @@ async fn delete(verifier: &Verifier<'_>, paths: &[String]) -> Result<(), Error> 
     Ok(verifier.store.delete(&verifier.session.id, paths).await?)
 }
 
-/// Writes the small segments after the revision `merged` again as large ones, which shortens
-/// listings and restores.
-async fn merge(service: &Service, session: &Session, merged: &mut i64) -> Result<(), Error> {
+/// Writes the small segments after the revision `merged_to` again as large ones, which shortens
+/// listings and restores. Advances `merged_to` past each finished run of segments.
+async fn merge(service: &Service, session: &Session, merged_to: &mut i64) -> Result<(), Error> {
     let _exclusive = session.deletions.lock().await;
     let mut verifier = Verifier::new(service, session)?;
-    let mut segments = unmerged_segments(session, *merged).into_iter().peekable();
+    let mut segments = unmerged_segments(session, *merged_to).into_iter().peekable();
 
     let mut builder = SegmentBuilder::default();
-    let mut parts = 0;
+    let mut run_length = 0;
     while !verifier.is_exhausted()
         && let Some(name) = segments.next()
     {
         let read = verifier.store.read_segment(&session.id, name, &service.key.identity).await;
         if let Ok(revisions) = &read {
-            // The segments of two writers can overlap.
-            let last = builder.name().map(|built| built.last);
-            for revision in revisions.iter().filter(|it| last.is_none_or(|last| it.number > last)) {
-                builder.push(revision);
-            }
+            append_new(&mut builder, revisions);
         }
-        let is_intact = verifier.is_intact(&name.path(), read.map(drop)).await?;
-        parts += usize::from(is_intact);
+        let is_intact = verifier.record_read(&name.path(), read.map(drop)).await?;
+        run_length += usize::from(is_intact);
 
         let next_fits = segments.peek().is_some_and(|next| can_follow(&name, next));
         if is_intact && next_fits && !builder.is_full() {
@@ -251,20 +251,28 @@ async fn merge(service: &Service, session: &Session, merged: &mut i64) -> Result
         }
 
         // The run of segments ends here. A single segment needs no copy.
-        if parts > 1 {
+        if run_length > 1 {
             store_merged(&verifier, &mut builder).await?;
         }
         builder = SegmentBuilder::default();
-        parts = 0;
-        *merged = name.last;
+        run_length = 0;
+        *merged_to = name.last;
     }
     Ok(())
 }
 
-/// The segments that end after the revision `merged`, without those that another one contains.
-fn unmerged_segments(session: &Session, merged: i64) -> Vec<SegmentName> {
+/// Appends the revisions that `builder` does not have yet. The segments of two writers can overlap.
+fn append_new(builder: &mut SegmentBuilder, revisions: &[Revision]) {
+    let last = builder.name().map(|built| built.last);
+    for revision in revisions.iter().filter(|it| last.is_none_or(|last| it.number > last)) {
+        builder.push(revision);
+    }
+}
+
+/// The segments that end after the revision `merged_to`, without those that another one contains.
+fn unmerged_segments(session: &Session, merged_to: i64) -> Vec<SegmentName> {
     let timeline = session.timeline.borrow();
-    timeline.covers().map(|(cover, _)| cover.name).filter(|name| name.last > merged).collect()
+    timeline.covers().map(|(cover, _)| cover.name).filter(|name| name.last > merged_to).collect()
 }
 
 /// Whether one segment can hold `next` after `previous`. No revision may be missing between them.
@@ -287,7 +295,7 @@ async fn store_merged(verifier: &Verifier<'_>, builder: &mut SegmentBuilder) -> 
 
     let Some(sealed) = builder.seal(&service.key.identity)? else { return Ok(()) };
     let segment = store.write_segment(&session.id, &sealed).await?;
-    service.uploaded();
+    service.count_upload();
     session.change_timeline(|timeline| timeline.add_segment(segment));
     Ok(())
 }

@@ -20,13 +20,13 @@ const REMEDY: &str = "give the other control plane its own backup.url or remove 
 pub(crate) async fn monitor(service: &Service, session: &Session) -> Infallible {
     loop {
         // The verification reports a store that cannot be listed.
-        drop(Box::pin(check(service, session)).await);
+        drop(Box::pin(find_and_report(service, session)).await);
         tokio::time::sleep(CHECK_INTERVAL.min(service.settings.verify_interval)).await;
     }
 }
 
 /// Updates the problem in the status, and returns the ID of the newer timeline if there is one.
-pub(crate) async fn check(service: &Service, session: &Session) -> Result<Option<String>, Error> {
+pub(crate) async fn find_and_report(service: &Service, session: &Session) -> Result<Option<String>, Error> {
     let newer = find(service, session).await?;
     let problem = newer.as_ref().map(|id| {
         let message = format!("the store has the newer timeline {id} with this control plane's name");

@@ -25,11 +25,11 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
     // Without a session, the RPO keeps growing from the last moment at which the backup was
     // complete.
     let mut complete_at = service.now();
-    let mut is_running = false;
+    let mut is_restorable = false;
     loop {
         let session = service.session.borrow().clone();
         let mut status = if let Some(session) = &session {
-            let status = status_of(service, session);
+            let status = refresh_status(service, session);
             complete_at = service.now() - time::Duration::seconds_f64(status.rpo_seconds);
             status
         } else {
@@ -42,19 +42,20 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
         service.report_problem();
         status.failure = service.lasting_failure();
 
-        if stop.is_cancelled() {
-            // During a shutdown, the runtime sets the state, which must not be overwritten.
-        } else if status.latest.is_none() {
-            is_running = false;
-            let awaited = if session.is_some() { "the first base" } else { "the store and etcd" };
-            registry.waiting(State::Waiting, awaited, service.failure().as_deref());
-        } else {
-            if !is_running {
-                is_running = true;
-                registry.enter(State::Running, "the backup can be restored");
+        // During a shutdown, the runtime sets the state, which must not be overwritten.
+        if !stop.is_cancelled() {
+            let was_restorable = is_restorable;
+            is_restorable = status.latest.is_some();
+            if is_restorable {
+                if !was_restorable {
+                    registry.enter(State::Running, "the backup can be restored");
+                }
+                registry.reason(&summary(&status, service.revocation.get()));
+                registry.readiness(readiness(service, &status));
+            } else {
+                let awaited = if session.is_some() { "the first base" } else { "the store and etcd" };
+                registry.waiting(State::Waiting, awaited, service.failure().as_deref());
             }
-            registry.reason(&summary(&status, service.revocation.get()));
-            registry.readiness(readiness(service, &status));
         }
 
         registry.backup(status);
@@ -62,8 +63,8 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
     }
 }
 
-/// Describes the session's timeline, and updates [`Session::restorable_at`].
-fn status_of(service: &Service, session: &Session) -> BackupStatus {
+/// Describes the session's timeline. Fills [`Session::coverage`] and updates [`Session::restorable_at`].
+fn refresh_status(service: &Service, session: &Session) -> BackupStatus {
     let timeline = session.timeline.borrow();
     let log = session.log.borrow();
     let verified = session.verified.borrow();
@@ -76,7 +77,9 @@ fn status_of(service: &Service, session: &Session) -> BackupStatus {
 
     let now = service.now();
     let mut rpo = log.rpo(now);
-    // A stored change counts only if it can be restored.
+    // A stored change counts only if it can be restored. While no base can restore the newest
+    // changes, the RPO is therefore at least the age of the last restorable state, by the time of
+    // day and by the monotonic clock.
     if *is_cut_off {
         let age = service.time().latest - latest.map_or(timeline.info.created, |point| point.time);
         rpo = rpo.max(age).max(now - session.restorable_at.get());

@@ -69,6 +69,16 @@ pub(crate) enum Task {
     Clock,
 }
 
+impl Task {
+    /// Whether the backup gets no new states while this task fails.
+    fn stores_new_states(self) -> bool {
+        match self {
+            Self::Open | Self::Upload | Self::Keys | Self::Watch | Self::Base => true,
+            Self::Verification | Self::Merge | Self::Retention | Self::Clock => false,
+        }
+    }
+}
+
 /// The state that all tasks of the process share.
 pub(crate) struct Service {
     pub(crate) settings: Settings,
@@ -137,7 +147,7 @@ impl Service {
 
     pub(crate) async fn read_store_clock(&self) -> Result<(), Error> {
         let sent = self.now();
-        let time = self.store()?.clock(rand::random()).await?;
+        let time = self.store()?.probe_clock(rand::random()).await?;
         self.clock.borrow_mut().store_had(time, sent, self.now());
         Ok(())
     }
@@ -168,7 +178,7 @@ impl Service {
     }
 
     /// Counts one stored object.
-    pub(crate) fn uploaded(&self) {
+    pub(crate) fn count_upload(&self) {
         self.uploads.set(self.uploads.get() + 1);
     }
 
@@ -178,10 +188,10 @@ impl Service {
         loop {
             match attempt().await {
                 Ok(result) => {
-                    self.succeeded(task);
+                    self.record_success(task);
                     return result;
                 }
-                Err(error) => self.failed(task, &error),
+                Err(error) => self.record_failure(task, &error),
             }
             tokio::time::sleep(backoff.next_delay()).await;
         }
@@ -190,15 +200,15 @@ impl Service {
     /// Reports the result of one attempt, and returns whether it succeeded.
     pub(crate) fn record(&self, task: Task, result: Result<(), Error>) -> bool {
         if let Err(error) = result {
-            self.failed(task, &error);
+            self.record_failure(task, &error);
             return false;
         }
 
-        self.succeeded(task);
+        self.record_success(task);
         true
     }
 
-    pub(crate) fn failed(&self, task: Task, error: &Error) {
+    pub(crate) fn record_failure(&self, task: Task, error: &Error) {
         if matches!(error, Error::Store(_)) {
             // The next attempt reads the credentials again, which may have been replaced.
             self.store.take();
@@ -214,7 +224,7 @@ impl Service {
         self.report_problem();
     }
 
-    pub(crate) fn succeeded(&self, task: Task) {
+    pub(crate) fn record_success(&self, task: Task) {
         if self.failures.borrow_mut().remove(&task).is_some() {
             tracing::info!(?task, "backup task recovered");
             self.report_problem();
@@ -248,23 +258,29 @@ impl Service {
 
     /// Like [`Self::failure`], but `None` while the registry counts an outage of etcd as progress.
     pub(crate) fn lasting_failure(&self) -> Option<String> {
-        let is_fault = |it: &Problem| it.reason == Reason::BackupFailing && it.effect.is_fault();
-        if self.awaits_etcd() && !self.registry.summary().problems.iter().any(is_fault) {
+        if self.awaits_etcd() && !self.is_reported_as_fault() {
             return None;
         }
 
         self.failure()
     }
 
+    /// Whether the failure has outlasted the registry's grace period.
+    fn is_reported_as_fault(&self) -> bool {
+        let problems = self.registry.summary().problems;
+        problems.iter().any(|it| it.reason == Reason::BackupFailing && it.effect.is_fault())
+    }
+
     /// Whether a task fails that new states depend on. Maintenance does not count.
     pub(crate) fn is_failing_to_store(&self) -> bool {
-        self.failures.borrow().keys().any(|task| *task <= Task::Base)
+        self.failures.borrow().keys().any(|task| task.stores_new_states())
     }
 
     /// The most important current failure. A wrong clock is added, because it can cause the others.
     pub(crate) fn failure(&self) -> Option<String> {
         let failures = self.failures.borrow();
-        let most_important = failures.range(..Task::Clock).next().map(|(_, failure)| &failure.message);
+        let most_important =
+            failures.iter().find(|(task, _)| **task != Task::Clock).map(|(_, failure)| &failure.message);
         let clock = failures.get(&Task::Clock).map(|failure| &failure.message);
         match (most_important, clock) {
             (Some(first), Some(clock)) => Some(format!("{first}; {clock}")),

@@ -6,30 +6,33 @@ use std::time::Duration;
 use base_names::timings::BACKUP_FLUSH_TIMEOUT;
 use tokio_util::sync::CancellationToken;
 
+use crate::service::session::Session;
 use crate::service::state::{Service, Task};
 use crate::service::{bases, follow, keys, maintenance, newer_timeline, open, report, upload};
 use crate::store::Target;
 
 /// Backs up etcd until `stop` is canceled and the last changes are stored.
 pub(crate) async fn run(service: &Service, stop: &CancellationToken) {
-    let shut_down = async {
-        stop.cancelled().await;
-        let is_paused = service.environment.delay_shutdown().await;
-        let is_complete = flush(service).await;
-        if is_paused {
-            let failure = if is_complete {
-                None
-            } else {
-                Some(service.failure().unwrap_or_else(|| "etcd or the store was too slow".to_owned()))
-            };
-            service.environment.record_pause(failure).await;
-        }
-    };
-
     tokio::select! {
-        () = shut_down => {}
+        () = shut_down(service, stop) => {}
         never = Box::pin(run_sessions(service)) => match never {},
         never = report::report(service, stop) => match never {},
+    }
+}
+
+/// Waits for `stop`, and stores the last changes. In a pause, also records whether that has succeeded.
+async fn shut_down(service: &Service, stop: &CancellationToken) {
+    stop.cancelled().await;
+    let is_paused = service.environment.delay_shutdown().await;
+    let is_complete = flush(service).await;
+
+    if is_paused {
+        let failure = if is_complete {
+            None
+        } else {
+            Some(service.failure().unwrap_or_else(|| "etcd or the store was too slow".to_owned()))
+        };
+        service.environment.record_pause(failure).await;
     }
 }
 
@@ -42,33 +45,9 @@ async fn run_sessions(service: &Service) -> std::convert::Infallible {
         let session = Rc::new(service.retry(Task::Open, open).await);
         service.session.replace(Some(Rc::clone(&session)));
 
-        let write = async {
-            tokio::select! {
-                () = follow::follow(service, &session) => {}
-                never = keys::store_bundles(service, &session) => match never {},
-                never = bases::take_bases(service, &session) => match never {},
-                never = newer_timeline::monitor(service, &session) => match never {},
-                never = maintenance::check_clocks(service) => match never {},
-                never = maintenance::maintain(service, &session) => match never {},
-            }
-
-            session.ended.cancel();
-            if service.expects_restore.take() {
-                tracing::info!(timeline = session.id, "etcd was restored; beginning a new timeline");
-            } else {
-                tracing::warn!(
-                    timeline = session.id,
-                    "etcd may have been restored or rolled back; beginning a new timeline"
-                );
-            }
-
-            // etcd no longer has the changes that wait in the log, so they are stored first.
-            // Waiting costs nothing, because a new timeline needs the store too.
-            upload::drain(&session).await;
-        };
         // The upload outlasts the other tasks, because the drain waits for it.
         tokio::select! {
-            () = write => {}
+            () = write_timeline(service, &session) => {}
             never = upload::upload(service, &session) => match never {},
         }
 
@@ -78,18 +57,38 @@ async fn run_sessions(service: &Service) -> std::convert::Infallible {
     }
 }
 
+/// Runs all tasks of a session except the upload, until etcd has another history. Then waits for the
+/// upload of the rest of the log.
+async fn write_timeline(service: &Service, session: &Session) {
+    tokio::select! {
+        () = follow::follow(service, session) => {}
+        never = keys::store_bundles(service, session) => match never {},
+        never = bases::take_bases(service, session) => match never {},
+        never = newer_timeline::monitor(service, session) => match never {},
+        never = maintenance::monitor_clocks(service) => match never {},
+        never = maintenance::maintain(service, session) => match never {},
+    }
+
+    session.ended.cancel();
+    if service.expects_restore.take() {
+        tracing::info!(timeline = session.id, "etcd was restored; beginning a new timeline");
+    } else {
+        tracing::warn!(
+            timeline = session.id,
+            "etcd may have been restored or rolled back; beginning a new timeline"
+        );
+    }
+
+    // etcd no longer has the changes that wait in the log, so they are stored first.
+    // Waiting costs nothing, because a new timeline needs the store too.
+    upload::drain(session).await;
+}
+
 /// Gives the running tasks time to store the last changes and a pending revocation. Returns whether
 /// the backup can then restore etcd's current revision.
 async fn flush(service: &Service) -> bool {
-    let changes = async {
-        let Some(session) = service.session.borrow().clone() else { return false };
-        let revision = upload::flush(service, &session).await;
-        // A checkpoint holds no data, so it must not delay the shutdown for long.
-        drop(tokio::time::timeout(Duration::from_secs(1), upload::checkpoint(service, &session)).await);
-        revision.is_some_and(|it| session.timeline.borrow().plan(Target::Revision(it)).is_ok())
-    };
     let (changes, revocation) = tokio::join!(
-        tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, changes),
+        tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, flush_changes(service)),
         tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, keys::flush(service))
     );
 
@@ -106,4 +105,13 @@ async fn flush(service: &Service) -> bool {
 
     let is_restorable = changes == Ok(true);
     is_restorable && revocation.is_ok()
+}
+
+/// Stores the last changes. Returns whether the timeline can then restore etcd's current revision.
+async fn flush_changes(service: &Service) -> bool {
+    let Some(session) = service.session.borrow().clone() else { return false };
+    let revision = upload::flush(service, &session).await;
+    // A checkpoint holds no data, so it must not delay the shutdown for long.
+    drop(tokio::time::timeout(Duration::from_secs(1), upload::checkpoint(service, &session)).await);
+    revision.is_some_and(|it| session.timeline.borrow().plan(Target::Revision(it)).is_ok())
 }

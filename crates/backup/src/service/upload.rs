@@ -45,7 +45,7 @@ async fn upload_next(service: &Service, session: &Session) -> Result<(), Error> 
     };
 
     let segment = service.store()?.write_segment(&session.id, &sealed).await?;
-    service.uploaded();
+    service.count_upload();
     session.change_timeline(|timeline| timeline.add_segment(segment));
     session.change_log(Log::stored);
     Ok(())
@@ -64,7 +64,7 @@ pub(crate) async fn checkpoint(service: &Service, session: &Session) -> Result<(
     };
 
     service.store()?.write_checkpoint(&session.id, checkpoint).await?;
-    service.uploaded();
+    service.count_upload();
     session.change_timeline(|timeline| timeline.add_checkpoint(checkpoint));
     Ok(())
 }

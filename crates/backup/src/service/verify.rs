@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 use crate::service::error::Error;
 use crate::service::session::{Damage, Session};
 use crate::service::state::{Service, signed};
-use crate::store::{Base, BundleName, Segment, Store, StoreError, Timeline, retention};
+use crate::store::{Base, BundleCopies, BundleName, Segment, Store, StoreError, Timeline, retention};
 
 /// Every object is read again within this many rounds, which is a day by default.
 const ROUNDS_PER_CYCLE: u64 = 24;
@@ -33,11 +33,13 @@ pub(crate) async fn verify_all(service: &Service, session: &Session) -> Result<R
     let verification = verifier.store.verify(&timeline, &service.key.identity).await?;
     // Reports and excludes each damaged object. Any other failure ends the verification.
     for (path, error) in &verification.failures {
-        verifier.is_intact(path, Err(error.clone())).await?;
+        verifier.record_read(path, Err(error.clone())).await?;
     }
 
     report.push(verification.to_string());
-    Ok(Report { text: report.join("\n"), is_intact: verifier.finish() && verification.is_intact() })
+    let is_intact = verifier.found.is_empty() && verification.is_intact();
+    verifier.finish();
+    Ok(Report { text: report.join("\n"), is_intact })
 }
 
 /// Reads objects back, and reports each failure at once.
@@ -73,22 +75,20 @@ impl<'a> Verifier<'a> {
         })
         .await?;
 
-        let is_due = |path: String| {
-            let hash = hash(&path);
-            hash % ROUNDS_PER_CYCLE == number % ROUNDS_PER_CYCLE || modified.contains(&hash)
-        };
+        let due = DueObjects { round: number, modified };
         let timeline = &self.session.timeline;
         let bases: Vec<_> =
-            timeline.borrow().bases.iter().filter(|it| is_due(it.name.data_path())).cloned().collect();
+            timeline.borrow().bases.iter().filter(|it| due.contains(&it.name.data_path())).cloned().collect();
         let segments: Vec<_> =
-            timeline.borrow().segments.iter().filter(|it| is_due(it.name.path())).copied().collect();
+            timeline.borrow().segments.iter().filter(|it| due.contains(&it.name.path())).copied().collect();
 
         // The latest state matters most.
         for base in bases.iter().rev() {
-            self.base_is_intact(base).await?;
+            self.verify_base(base).await?;
         }
         for segment in segments.iter().rev() {
-            if !self.segment_is_intact(segment).await? && self.is_exhausted() {
+            let is_intact = self.verify_segment(segment).await?;
+            if !is_intact && self.is_exhausted() {
                 break;
             }
         }
@@ -101,13 +101,13 @@ impl<'a> Verifier<'a> {
     /// `visit` receives the path and the modification time of each listed object.
     pub(crate) async fn refresh(&mut self, visit: impl FnMut(&str, OffsetDateTime)) -> Result<(), Error> {
         let _exclusive = (self.session.bases.lock().await, self.session.deletions.lock().await);
-        self.list(visit).await?;
+        self.reload_timeline(visit).await?;
 
         let bundles = self.session.timeline.borrow().bundles.clone();
         for name in &bundles {
             match self.store.verify_bundle(&self.session.id, name).await {
-                Ok(None) => {}
-                Ok(Some(error)) => self.repair_bundle(name, &error).await?,
+                Ok(BundleCopies::BothIntact) => {}
+                Ok(BundleCopies::OneLost(error)) => self.repair_bundle(name, &error).await?,
                 Err(error) if error.lost_path().is_some() => self.exclude(&name.path(), &error).await?,
                 Err(error) => return Err(error.into()),
             }
@@ -131,20 +131,21 @@ impl<'a> Verifier<'a> {
     }
 
     /// Replaces what the session knows with what the store has.
-    async fn list(&mut self, visit: impl FnMut(&str, OffsetDateTime)) -> Result<(), Error> {
+    async fn reload_timeline(&mut self, visit: impl FnMut(&str, OffsetDateTime)) -> Result<(), Error> {
         let info = self.session.timeline.borrow().info.clone();
-        let logged = self.session.timeline.borrow().last_logged();
-        let checkpoint = self.session.timeline.borrow().checkpoints.last().copied();
+        let last_logged = self.session.timeline.borrow().last_logged();
+        let last_checkpoint = self.session.timeline.borrow().checkpoints.last().copied();
         let mut listed = self.store.scan(info, visit).await?;
 
         let cutoff = self.service.time().latest.saturating_sub(signed(self.service.settings.retention));
         let mut has_loss = false;
         self.session.change_timeline(|known| {
             // Uploads go on during the listing, which may or may not show them.
-            for segment in known.segments.iter().filter(|it| it.name.last > logged) {
+            for segment in known.segments.iter().filter(|it| it.name.last > last_logged) {
                 listed.add_segment(*segment);
             }
-            for later in known.checkpoints.iter().filter(|it| checkpoint.is_none_or(|last| **it > last)) {
+            for later in known.checkpoints.iter().filter(|it| last_checkpoint.is_none_or(|last| **it > last))
+            {
                 listed.add_checkpoint(*later);
             }
 
@@ -169,20 +170,22 @@ impl<'a> Verifier<'a> {
         Ok(())
     }
 
-    pub(crate) async fn base_is_intact(&mut self, base: &Base) -> Result<bool, Error> {
+    /// Reads a base back, and excludes it if it is damaged. Returns whether it is intact.
+    pub(crate) async fn verify_base(&mut self, base: &Base) -> Result<bool, Error> {
         let read = self.store.verify_base(&self.session.id, base, &self.service.key.identity).await;
-        self.is_intact(&base.name.data_path(), read).await
+        self.record_read(&base.name.data_path(), read).await
     }
 
-    pub(crate) async fn segment_is_intact(&mut self, segment: &Segment) -> Result<bool, Error> {
+    /// Reads a segment back, and excludes it if it is damaged. Returns whether it is intact.
+    pub(crate) async fn verify_segment(&mut self, segment: &Segment) -> Result<bool, Error> {
         let read = self.store.read_segment(&self.session.id, segment.name, &self.service.key.identity).await;
-        self.is_intact(&segment.name.path(), read.map(drop)).await
+        self.record_read(&segment.name.path(), read.map(drop)).await
     }
 
-    /// Returns whether the `read` of the object at `path` has succeeded, and excludes a damaged
-    /// object. A missing object is an error: the next listing shows whether a second writer has
+    /// Reports and excludes the object at `path` if its `read` has found damage. Returns whether it is
+    /// intact. A missing object is an error: the next listing shows whether a second writer has
     /// replaced it.
-    pub(crate) async fn is_intact(
+    pub(crate) async fn record_read(
         &mut self,
         path: &str,
         read: Result<(), StoreError>,
@@ -221,8 +224,8 @@ impl<'a> Verifier<'a> {
         self.found.push(damage);
     }
 
-    /// Records a verification that found nothing, and returns whether this was one.
-    fn finish(self) -> bool {
+    /// Records the verification as passed, unless it has found damage.
+    fn finish(self) {
         if self.found.is_empty() {
             let mut verified = self.session.verified.borrow_mut();
             verified.at = Some(self.service.time().time);
@@ -230,7 +233,21 @@ impl<'a> Verifier<'a> {
             let shown_for = signed(self.service.settings.verify_interval);
             verified.failure.take_if(|damage| self.service.now() - damage.found_at >= shown_for);
         }
-        self.found.is_empty()
+    }
+}
+
+/// The objects that one round reads.
+struct DueObjects {
+    round: u64,
+    /// The hashes of the paths of recently modified objects.
+    modified: HashSet<u64>,
+}
+
+impl DueObjects {
+    fn contains(&self, path: &str) -> bool {
+        let hash = hash(path);
+        let is_its_turn = hash % ROUNDS_PER_CYCLE == self.round % ROUNDS_PER_CYCLE;
+        is_its_turn || self.modified.contains(&hash)
     }
 }
 

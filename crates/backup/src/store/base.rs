@@ -27,18 +27,20 @@ const QUEUE_LENGTH: usize = 4;
 struct Pending(Arc<Mutex<Vec<u8>>>);
 
 impl Pending {
-    /// Removes a full part. Only with `is_last` does it remove a shorter one, because some stores
-    /// require equal parts.
-    fn take(&self, is_last: bool) -> Option<Vec<u8>> {
+    /// Removes the first [`PART_SIZE`] bytes, if there are that many.
+    fn take_full_part(&self) -> Option<Vec<u8>> {
         let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let size = bytes.len().min(PART_SIZE);
-        let is_ready = size == PART_SIZE || (is_last && size > 0);
-        if !is_ready {
+        if bytes.len() < PART_SIZE {
             return None;
         }
 
-        let later = bytes.split_off(size);
+        let later = bytes.split_off(PART_SIZE);
         Some(std::mem::replace(&mut *bytes, later))
+    }
+
+    /// Removes all bytes.
+    fn take_rest(&self) -> Vec<u8> {
+        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -62,18 +64,31 @@ struct Parts {
 }
 
 impl Parts {
-    /// Uploads all full parts. With `is_last`, also uploads the rest and completes the object.
-    async fn send(&mut self, is_last: bool) -> Result<(), StoreError> {
+    /// Uploads all full parts. A shorter rest waits, because some stores require equal parts.
+    async fn send_full(&mut self) -> Result<(), StoreError> {
         let failed = |error| StoreError::request("write", self.object.clone(), &error);
         let Some(upload) = &mut self.upload else { return Ok(()) };
-        while let Some(part) = self.pending.take(is_last) {
+        while let Some(part) = self.pending.take_full_part() {
             self.size += part.len() as u64;
             upload.put_part(part.into()).await.map_err(failed)?;
         }
-        if is_last {
-            upload.complete().await.map_err(failed)?;
-            self.upload = None;
+        Ok(())
+    }
+
+    /// Uploads all pending bytes, and completes the object.
+    async fn complete(&mut self) -> Result<(), StoreError> {
+        self.send_full().await?;
+
+        let failed = |error| StoreError::request("write", self.object.clone(), &error);
+        let Some(upload) = &mut self.upload else { return Ok(()) };
+        let last_part = self.pending.take_rest();
+        if !last_part.is_empty() {
+            self.size += last_part.len() as u64;
+            upload.put_part(last_part.into()).await.map_err(failed)?;
         }
+
+        upload.complete().await.map_err(failed)?;
+        self.upload = None;
         Ok(())
     }
 }
@@ -102,7 +117,7 @@ impl BaseWriter {
     pub(crate) async fn write(&mut self, chunk: &[u8]) -> Result<(), StoreError> {
         self.hash.update(chunk);
         self.encoder.write_all(chunk).map_err(|error| cannot_encode(&self.parts.object, &error))?;
-        self.parts.send(false).await
+        self.parts.send_full().await
     }
 
     /// Checks the snapshot's hash, completes the upload, reads it back and writes the manifest.
@@ -116,7 +131,7 @@ impl BaseWriter {
         let (size, sha256) =
             hash.finish().ok_or_else(|| cannot_encode(&parts.object, &"etcd's snapshot has a wrong hash"))?;
         encoder.finish().and_then(StreamWriter::finish).map_err(|it| cannot_encode(&parts.object, &it))?;
-        parts.send(true).await?;
+        parts.complete().await?;
 
         let manifest = BaseManifest {
             format: BaseManifest::FORMAT,
@@ -248,16 +263,7 @@ impl Store {
 
         let (downloaded, chunks) = mpsc::channel(QUEUE_LENGTH);
         tokio::spawn(async move {
-            let download = async {
-                let mut stream = store.get(&timeline, &path).await?;
-                while let Some(chunk) = stream.try_next().await? {
-                    if downloaded.send(Ok(chunk)).await.is_err() {
-                        break;
-                    }
-                }
-                Ok(())
-            };
-            if let Err(error) = download.await {
+            if let Err(error) = store.send_object(&timeline, &path, &downloaded).await {
                 let _dropped = downloaded.send(Err(error)).await;
             }
         });
@@ -277,6 +283,22 @@ impl Store {
         });
 
         reader
+    }
+
+    /// Sends the chunks of an object to `chunks`. Stops early if the receiver is dropped.
+    async fn send_object(
+        &self,
+        timeline: &str,
+        path: &str,
+        chunks: &mpsc::Sender<Result<Bytes, StoreError>>,
+    ) -> Result<(), StoreError> {
+        let mut stream = self.get(timeline, path).await?;
+        while let Some(chunk) = stream.try_next().await? {
+            if chunks.send(Ok(chunk)).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Reads the whole snapshot of `base`, and checks it against its hash and its manifest.

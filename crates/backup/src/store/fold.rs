@@ -20,8 +20,8 @@ const PREFETCH: usize = 16;
 pub struct Fold {
     segments: BoxStream<'static, Result<Vec<Revision>, StoreError>>,
     plan: Plan,
-    /// Revisions above this one are folded or excluded. `None` until the target is found.
-    next: Option<i64>,
+    /// The revision to fold next. Later ones are folded or excluded. `None` until the target is found.
+    expected: Option<i64>,
     /// The first half of the SHA-256 of each key that was returned.
     seen: HashSet<[u8; 16]>,
 }
@@ -32,19 +32,13 @@ impl Fold {
         while let Some(revisions) = self.segments.try_next().await? {
             let mut changes = Vec::new();
             for revision in revisions.into_iter().rev() {
-                // Skips the revisions after the target, and those that an overlapping segment has
-                // already supplied.
-                let is_next = match self.next {
-                    Some(next) => revision.number == next,
-                    None => self.plan.includes(Point { revision: revision.number, time: revision.time }),
-                };
-                let is_in_base = revision.number <= self.plan.base.name.start;
-                if is_next && !is_in_base {
-                    self.next = Some(revision.number - 1);
-                    for change in revision.changes.into_iter().rev() {
-                        if self.mark_seen(&change.key) {
-                            changes.push(change);
-                        }
+                if !self.is_due(&revision) {
+                    continue;
+                }
+                self.expected = Some(revision.number - 1);
+                for change in revision.changes.into_iter().rev() {
+                    if self.mark_seen(&change.key) {
+                        changes.push(change);
                     }
                 }
             }
@@ -54,6 +48,18 @@ impl Fold {
             }
         }
         Ok(None)
+    }
+
+    /// Whether `revision` is the one to fold now. It is not if the base contains it, if it is after the
+    /// target, or if an overlapping segment has already supplied it.
+    fn is_due(&self, revision: &Revision) -> bool {
+        if revision.number <= self.plan.base.name.start {
+            return false;
+        }
+        match self.expected {
+            Some(expected) => revision.number == expected,
+            None => self.plan.includes(Point { revision: revision.number, time: revision.time }),
+        }
     }
 
     /// Records `key`, and returns whether it is new.
@@ -78,6 +84,6 @@ impl Store {
         };
 
         let segments = stream::iter(plan.segments.clone().into_iter().rev()).map(read).buffered(PREFETCH);
-        Fold { segments: segments.boxed(), plan: plan.clone(), next: None, seen: HashSet::new() }
+        Fold { segments: segments.boxed(), plan: plan.clone(), expected: None, seen: HashSet::new() }
     }
 }

@@ -36,11 +36,8 @@ impl From<&Catalog> for Listing {
 }
 
 impl Listing {
-    /// Returns the text or the JSON document, ending with a line break.
-    pub fn render(&self, json: bool) -> String {
-        if !json {
-            return self.to_string();
-        }
+    /// Returns the JSON document, ending with a line break.
+    pub fn to_json(&self) -> String {
         // Serializing fails only for a time after the year 9999, and names cannot hold one.
         serde_json::to_string_pretty(self).unwrap_or_default() + "\n"
     }

@@ -20,7 +20,7 @@ use crate::store::{
     StoreConfig, StoreError, StoreUrl, Subject, Target, Timeline,
 };
 
-/// The folder next to the timelines in which [`Store::clock`] writes.
+/// The folder next to the timelines in which [`Store::probe_clock`] writes.
 const CLOCK_FOLDER: &str = "clock";
 
 /// A client of a store. It sees only what its data keys authenticate. Cheap to clone.
@@ -47,6 +47,14 @@ pub struct Verification {
     pub intact: usize,
     /// The path and the error of each object that was found unreadable.
     pub failures: Vec<(String, StoreError)>,
+}
+
+/// The state of the two copies of a key bundle that can still be read.
+#[derive(Debug)]
+pub(crate) enum BundleCopies {
+    BothIntact,
+    /// The error names the copy that is missing or damaged.
+    OneLost(StoreError),
 }
 
 impl Verification {
@@ -111,6 +119,11 @@ impl Store {
         found.ok_or_else(|| StoreError::NoKey { object: self.url.object(timeline) })
     }
 
+    /// Whether one of the data keys authenticates `timeline`.
+    pub(crate) fn has_key(&self, timeline: &str) -> bool {
+        self.key_index(timeline).is_ok()
+    }
+
     pub(crate) fn key(&self, timeline: &str) -> Result<&DataKey, StoreError> {
         Ok(&self.keys[self.key_index(timeline)?])
     }
@@ -128,7 +141,7 @@ impl Store {
     /// Returns the time by the store's clock, which may be rounded down to a second.
     ///
     /// Writes an empty object and deletes it again. `unique` keeps its name apart from others.
-    pub async fn clock(&self, unique: u64) -> Result<OffsetDateTime, StoreError> {
+    pub async fn probe_clock(&self, unique: u64) -> Result<OffsetDateTime, StoreError> {
         let name = format!("{unique:016x}");
         self.put(CLOCK_FOLDER, &name, Bytes::new()).await?;
         let found = self.objects.head(&self.location(CLOCK_FOLDER, &name)?).await;
@@ -164,25 +177,24 @@ impl Store {
         Ok(bundle)
     }
 
-    /// Reads both copies of a key bundle. Returns `None` if both are intact, and the error of the
-    /// lost copy if only one is. Fails if both are lost, or if a request fails.
+    /// Reads both copies of a key bundle. Fails if both are lost, or if a request fails.
     pub(crate) async fn verify_bundle(
         &self,
         timeline: &str,
         name: &BundleName,
-    ) -> Result<Option<StoreError>, StoreError> {
+    ) -> Result<BundleCopies, StoreError> {
         for path in name.copies() {
             match self.read_copy(timeline, name, &path).await {
                 Ok(_) => {}
                 Err(error) if error.lost_path().is_some() => {
                     // This fails unless a copy can still be read.
                     self.read_bundle(timeline, name).await?;
-                    return Ok(Some(error));
+                    return Ok(BundleCopies::OneLost(error));
                 }
                 Err(error) => return Err(error),
             }
         }
-        Ok(None)
+        Ok(BundleCopies::BothIntact)
     }
 
     /// Stores each copy of a key bundle that is not intact, and reads it back.

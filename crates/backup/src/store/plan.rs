@@ -153,22 +153,27 @@ impl Catalog {
     /// The timelines of one cluster, oldest first. `source` is a cluster name or a timeline ID.
     /// Without a `source`, the store must hold only one cluster.
     pub fn select(&self, source: Option<&str>) -> Result<Vec<&Timeline>, PlanError> {
-        let all = self.timelines.iter().filter(|timeline| timeline.has_data());
-        let mut clusters: Vec<_> = all.clone().map(|timeline| timeline.info.cluster.as_str()).collect();
+        let with_data = self.timelines.iter().filter(|timeline| timeline.has_data());
+        let mut clusters: Vec<_> = with_data.clone().map(|timeline| timeline.info.cluster.as_str()).collect();
         clusters.sort_unstable();
         clusters.dedup();
+        if clusters.is_empty() {
+            return Err(PlanError::Empty);
+        }
         let known = clusters.join(", ");
 
-        let selected: Vec<_> =
-            all.filter(|it| source.is_none_or(|name| name == it.id || name == it.info.cluster)).collect();
-        match source {
-            _ if clusters.is_empty() => Err(PlanError::Empty),
-            None if clusters.len() > 1 => Err(PlanError::Ambiguous { known }),
-            Some(given) if selected.is_empty() => {
-                Err(PlanError::UnknownSource { given: given.to_owned(), known })
+        let Some(given) = source else {
+            if clusters.len() > 1 {
+                return Err(PlanError::Ambiguous { known });
             }
-            _ => Ok(selected),
+            return Ok(with_data.collect());
+        };
+
+        let selected: Vec<_> = with_data.filter(|it| given == it.id || given == it.info.cluster).collect();
+        if selected.is_empty() {
+            return Err(PlanError::UnknownSource { given: given.to_owned(), known });
         }
+        Ok(selected)
     }
 
     /// Plans the restore of `target` from the newest selected timeline that holds it.
@@ -182,15 +187,21 @@ impl Catalog {
 
         let mut errors = Vec::new();
         for (index, &timeline) in selected.iter().enumerate().rev() {
-            let older = &selected[..index];
-            match timeline.plan(target) {
-                Ok(_) if has_several_keys || older.iter().any(|it| it.competes_with(timeline, target)) => {
-                    let known: Vec<_> = selected.iter().copied().map(Timeline::describe).collect();
-                    return Err(PlanError::AmbiguousTimeline { known: known.join("; ") });
+            let plan = match timeline.plan(target) {
+                Ok(plan) => plan,
+                Err(error) if target == Target::Latest => return Err(error),
+                Err(error) => {
+                    errors.push(error);
+                    continue;
                 }
-                Err(error) if target != Target::Latest => errors.push(error),
-                planned => return planned,
+            };
+
+            let older = &selected[..index];
+            if has_several_keys || older.iter().any(|it| it.competes_with(timeline, target)) {
+                let known: Vec<_> = selected.iter().copied().map(Timeline::describe).collect();
+                return Err(PlanError::AmbiguousTimeline { known: known.join("; ") });
             }
+            return Ok(plan);
         }
 
         // Report the error of the timeline that was running at the target, or else of the oldest.

@@ -29,7 +29,7 @@ impl Store {
         let mut timelines = Vec::new();
         let mut first_denied = None;
         for info in self.timelines().await? {
-            let Scanned { timeline, denied } = self.list(info, &mut |_, _| ()).await?;
+            let Scanned { timeline, denied } = self.read_timeline(info, &mut |_, _| ()).await?;
             first_denied = first_denied.or(denied);
             if timeline.has_data() || !timeline.bundles.is_empty() {
                 timelines.push(timeline);
@@ -47,22 +47,25 @@ impl Store {
     /// Returns the output of `pilothouse backup list`. The text, unlike the JSON, also names the
     /// folders that no key authenticates.
     pub async fn describe(&self, json: bool) -> Result<String, StoreError> {
-        let mut parts = vec![Listing::from(&self.catalog().await?).render(json)];
-        if !json {
-            let ignored = self.folders().await?.into_iter().filter(|it| self.key(&it.to_string()).is_err());
-            for folder in ignored {
-                parts.push(format!(
-                    "Ignored:    {folder} (these keys cannot verify it; to list the backup of an earlier \
-                     installation, give --store-url and --identity)\n"
-                ));
-            }
+        let listing = Listing::from(&self.catalog().await?);
+        if json {
+            return Ok(listing.to_json());
+        }
+
+        let mut parts = vec![listing.to_string()];
+        let ignored = self.folders().await?.into_iter().filter(|it| !self.has_key(&it.to_string()));
+        for folder in ignored {
+            parts.push(format!(
+                "Ignored:    {folder} (these keys cannot verify it; to list the backup of an earlier \
+                 installation, give --store-url and --identity)\n"
+            ));
         }
         Ok(parts.join("\n"))
     }
 
     /// Lists the authenticated timelines, oldest first. Other folders and objects are ignored.
     pub async fn timelines(&self) -> Result<Vec<TimelineInfo>, StoreError> {
-        Ok(self.folders().await?.into_iter().filter(|it| self.key(&it.to_string()).is_ok()).collect())
+        Ok(self.folders().await?.into_iter().filter(|it| self.has_key(&it.to_string())).collect())
     }
 
     /// Lists the folders that are named like a timeline, oldest first. Anybody may have created them.
@@ -90,41 +93,41 @@ impl Store {
         info: TimelineInfo,
         mut visit: impl FnMut(&str, OffsetDateTime),
     ) -> Result<Timeline, StoreError> {
-        let Scanned { timeline, denied } = self.list(info, &mut visit).await?;
+        let Scanned { timeline, denied } = self.read_timeline(info, &mut visit).await?;
         denied.map_or(Ok(timeline), Err)
     }
 
     /// Builds a timeline from the names of its objects and from its manifests.
-    async fn list(
+    async fn read_timeline(
         &self,
         info: TimelineInfo,
         visit: &mut impl FnMut(&str, OffsetDateTime),
     ) -> Result<Scanned, StoreError> {
-        let mut names = self.names(&info, BTreeSet::new(), visit).await?;
+        let mut names = self.list_names(&info, BTreeSet::new(), visit).await?;
         if names.has_dropped && !names.damaged.is_empty() {
             // A segment that was left out as replaced is needed if its replacement is damaged. List
             // again, with the damaged ones known from the start.
-            names = self.names(&info, names.damaged, visit).await?;
+            names = self.list_names(&info, names.damaged, visit).await?;
         }
         let Names { mut timeline, mut snapshots, manifests, mut damaged, .. } = names;
 
         let mut denied = None;
         for name in manifests {
-            let json = match self.read(&timeline.id, &name.manifest_path()).await {
+            let path = name.manifest_path();
+            let json = match self.read(&timeline.id, &path).await {
                 // Retention has deleted the base since the listing.
                 Err(StoreError::Missing { .. }) => continue,
                 Err(error) if error.is_denied() => {
-                    // Without content, the manifest counts as damaged.
                     denied = Some(error);
-                    Vec::new()
+                    snapshots.remove(&name);
+                    damaged.insert(path);
+                    continue;
                 }
                 read => read?,
             };
 
-            let newer =
-                |found| StoreError::Newer { object: self.object(&timeline.id, &name.manifest_path()), found };
-            let parsed =
-                BaseManifest::parse(&json, self.key(&timeline.id)?, &timeline.id, name).map_err(newer)?;
+            let parsed = BaseManifest::parse(&json, self.key(&timeline.id)?, &timeline.id, name)
+                .map_err(|found| StoreError::Newer { object: self.object(&timeline.id, &path), found })?;
             let snapshot_size = snapshots.remove(&name);
             match parsed {
                 Some(manifest) if snapshot_size == Some(manifest.stored_size) => {
@@ -132,7 +135,7 @@ impl Store {
                 }
                 // The snapshot is missing, or has another size.
                 Some(_) => drop(damaged.insert(name.data_path())),
-                None => drop(damaged.insert(name.manifest_path())),
+                None => drop(damaged.insert(path)),
             }
         }
 
@@ -146,7 +149,7 @@ impl Store {
     }
 
     /// Collects the authenticated names in a timeline, without the segments that are known as `damaged`.
-    async fn names(
+    async fn list_names(
         &self,
         info: &TimelineInfo,
         damaged: BTreeSet<String>,
@@ -233,20 +236,19 @@ impl Names {
 
 /// Keeps the last of the `sorted` checkpoints at each revision, and the first [`MAX_REPLACED`] others.
 fn trim_checkpoints(sorted: &mut Vec<Checkpoint>) {
+    let mut kept: Vec<Checkpoint> = Vec::new();
     let mut replaced = 0;
-    sorted.dedup_by(|later, earlier| {
-        if later.revision != earlier.revision {
-            return false;
+    for &checkpoint in &*sorted {
+        let replaces_previous = kept.last().is_some_and(|previous| previous.revision == checkpoint.revision);
+        if replaces_previous {
+            replaced += 1;
+            if replaced > MAX_REPLACED {
+                kept.pop();
+            }
         }
-        replaced += 1;
-        if replaced <= MAX_REPLACED {
-            return false;
-        }
-
-        // `dedup_by` removes the later entry, but the earlier checkpoint is the one to drop.
-        *earlier = *later;
-        true
-    });
+        kept.push(checkpoint);
+    }
+    *sorted = kept;
 }
 
 /// The paths of the key bundles that a base names, and that neither exist nor were replaced.

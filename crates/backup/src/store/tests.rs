@@ -469,7 +469,10 @@ async fn damaged_objects_are_found_and_named() {
     assert!(read == snapshot);
 
     store.delete(&id, &keys.copies()[1..]).await.unwrap();
-    assert!(matches!(store.verify_bundle(&id, &keys).await, Ok(Some(StoreError::Missing { .. }))));
+    assert!(matches!(
+        store.verify_bundle(&id, &keys).await,
+        Ok(BundleCopies::OneLost(StoreError::Missing { .. }))
+    ));
 
     let other = store.read(&intact.id, &names[1].path()).await.unwrap();
     for path in [base.name.data_path(), names[0].path(), keys.path()] {

@@ -29,17 +29,18 @@ impl Store {
         let mut unopened = Vec::new();
         for info in self.folders().await? {
             let id = info.to_string();
-            if self.key(&id).is_err() {
-                match self.find_key(&id, operator).await {
-                    Ok(Some(key)) => self.keys.push(key.into()),
-                    Ok(None) => unopened.push(Unopened { id, error: None }),
-                    Err(error) => unopened.push(Unopened { id, error: Some(error) }),
-                }
+            if self.has_key(&id) {
+                continue;
+            }
+            match self.find_key(&id, operator).await {
+                Ok(Some(key)) => self.keys.push(key.into()),
+                Ok(None) => unopened.push(Unopened { id, error: None }),
+                Err(error) => unopened.push(Unopened { id, error: Some(error) }),
             }
         }
 
         // The bundles of a later timeline may have had the key.
-        unopened.retain(|timeline| self.key(&timeline.id).is_err());
+        unopened.retain(|timeline| !self.has_key(&timeline.id));
         let Some(newest_unopened) = unopened.last() else { return Ok(self) };
 
         // One timeline must not block the others because it is archived, or because an attacker has
@@ -70,7 +71,7 @@ impl Store {
 
         let mut newer = self.folders().await?;
         newer.retain(|it| it.cluster == newest.info.cluster && it.created > newest.info.created);
-        match newer.iter().map(ToString::to_string).find(|id| self.key(id).is_err()) {
+        match newer.iter().map(ToString::to_string).find(|id| !self.has_key(id)) {
             Some(other) => Err(StoreError::NewerWithoutKey { timeline: newest.id.clone(), other }),
             None => Ok(()),
         }

@@ -146,20 +146,30 @@ pub(crate) fn stat_of(pid: u32) -> Result<Option<Stat>, IdentityError> {
     parse_stat(&content).map(Some).ok_or(IdentityError::Malformed { path, content })
 }
 
+/// The numbers of the fields of `/proc/<pid>/stat`, under their names in proc(5).
+mod stat_field {
+    /// The first field after the command name.
+    pub(super) const STATE: usize = 3;
+    pub(super) const PPID: usize = 4;
+    pub(super) const UTIME: usize = 14;
+    pub(super) const STIME: usize = 15;
+    pub(super) const STARTTIME: usize = 22;
+}
+
 fn parse_stat(content: &str) -> Option<Stat> {
     // The command name may contain spaces and parentheses, so split at the last parenthesis.
     let (_name, rest) = content.rsplit_once(") ")?;
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
 
-    // The fields begin with the state, which is number 3 in proc(5).
-    let state = *fields.first()?;
-    let user_time: u64 = fields.get(11)?.parse().ok()?;
-    let system_time: u64 = fields.get(12)?.parse().ok()?;
+    let field = |number: usize| fields.get(number - stat_field::STATE).copied();
+    let state = field(stat_field::STATE)?;
+    let user_time: u64 = field(stat_field::UTIME)?.parse().ok()?;
+    let system_time: u64 = field(stat_field::STIME)?.parse().ok()?;
     Some(Stat {
         exited: matches!(state, "Z" | "X" | "x"),
         runnable: state == "R",
-        parent: fields.get(1)?.parse().ok()?,
-        start_time: fields.get(19)?.parse().ok()?,
+        parent: field(stat_field::PPID)?.parse().ok()?,
+        start_time: field(stat_field::STARTTIME)?.parse().ok()?,
         cpu_time: user_time + system_time,
     })
 }

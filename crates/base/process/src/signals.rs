@@ -66,14 +66,14 @@ impl InstalledSignals {
         // The handlers use this descriptor for the lifetime of the process.
         std::mem::forget(wake_sender);
 
-        handle(Signal::SIGTERM, SigHandler::Handler(on_signal))?;
-        handle(Signal::SIGINT, SigHandler::Handler(on_signal))?;
-        let inherited = handle(Signal::SIGHUP, SigHandler::Handler(on_signal))?;
+        set_handler(Signal::SIGTERM, SigHandler::Handler(on_signal))?;
+        set_handler(Signal::SIGINT, SigHandler::Handler(on_signal))?;
+        let inherited = set_handler(Signal::SIGHUP, SigHandler::Handler(on_signal))?;
         if matches!(inherited, SigHandler::SigIgn) {
-            handle(Signal::SIGHUP, SigHandler::SigIgn)?;
+            set_handler(Signal::SIGHUP, SigHandler::SigIgn)?;
         }
-        handle(Signal::SIGCHLD, SigHandler::Handler(on_signal))?;
-        handle(Signal::SIGPIPE, SigHandler::SigIgn)?;
+        set_handler(Signal::SIGCHLD, SigHandler::Handler(on_signal))?;
+        set_handler(Signal::SIGPIPE, SigHandler::SigIgn)?;
         Ok(Self { wakes })
     }
 
@@ -112,21 +112,8 @@ impl Signals {
 /// Turns the counted signals into stop requests and reaps orphans, at the start and after each wakeup.
 async fn process_signals(wakes: AsyncFd<UnixStream>, stop: watch::Sender<Option<Signal>>) {
     loop {
-        for (signal, seen) in
-            [(Signal::SIGTERM, &TERMINATE), (Signal::SIGINT, &INTERRUPT), (Signal::SIGHUP, &HANG_UP)]
-        {
-            for _ in 0..seen.swap(0, Ordering::SeqCst) {
-                request_stop(&stop, signal);
-            }
-        }
-
-        match orphans::sweep() {
-            Ok(0) => {}
-            Ok(orphans) => tracing::debug!(orphans, "reaped orphans"),
-            Err(error) => {
-                tracing::warn!(%error, "cannot reap orphans; they remain zombies until this process exits");
-            }
-        }
+        request_counted_stops(&stop);
+        reap_orphans();
 
         tokio::select! {
             () = orphans::OWN_CHILD_REAPED.notified() => {}
@@ -146,21 +133,39 @@ async fn process_signals(wakes: AsyncFd<UnixStream>, stop: watch::Sender<Option<
     }
 }
 
+/// Requests a stop for each stop signal that the handler has counted, and resets the counts.
+fn request_counted_stops(stop: &watch::Sender<Option<Signal>>) {
+    let counts = [(Signal::SIGTERM, &TERMINATE), (Signal::SIGINT, &INTERRUPT), (Signal::SIGHUP, &HANG_UP)];
+    for (signal, count) in counts {
+        let arrived = count.swap(0, Ordering::SeqCst);
+        for _ in 0..arrived {
+            request_stop(stop, signal);
+        }
+    }
+}
+
 fn request_stop(stop: &watch::Sender<Option<Signal>>, signal: Signal) {
-    let first = stop.send_if_modified(|requested| {
-        let first = requested.is_none();
-        requested.get_or_insert(signal);
-        first
-    });
-    if first {
+    let is_first = stop.borrow().is_none();
+    if is_first {
+        stop.send_replace(Some(signal));
         tracing::info!(%signal, "stop requested");
     } else {
         tracing::info!(%signal, "stop requested again; already stopping");
     }
 }
 
+fn reap_orphans() {
+    match orphans::sweep() {
+        Ok(0) => {}
+        Ok(orphans) => tracing::debug!(orphans, "reaped orphans"),
+        Err(error) => {
+            tracing::warn!(%error, "cannot reap orphans; they remain zombies until this process exits");
+        }
+    }
+}
+
 /// Installs `handler` for `signal`, and returns the previous handler.
-fn handle(signal: Signal, handler: SigHandler) -> Result<SigHandler, SignalError> {
+fn set_handler(signal: Signal, handler: SigHandler) -> Result<SigHandler, SignalError> {
     let action = SigAction::new(handler, SaFlags::SA_RESTART | SaFlags::SA_NOCLDSTOP, SigSet::empty());
     // SAFETY: `on_signal` makes async-signal-safe calls only.
     unsafe { sigaction(signal, &action) }

@@ -126,7 +126,7 @@ impl WaitLog {
     /// Call this after each failed check. The first line after [`Pace::warn_after`] is a warning.
     pub fn not_yet(&mut self, awaited: &str, last_seen: &str) {
         let elapsed = self.began.elapsed();
-        let is_overdue = self.warn_after.take_if(|limit| elapsed >= *limit).is_some();
+        let is_overdue = self.warn_after.is_some_and(|limit| elapsed >= limit);
         if elapsed < self.next && !is_overdue {
             return;
         }
@@ -134,6 +134,7 @@ impl WaitLog {
         self.next = elapsed * 2;
         let waited = format!("{}s", elapsed.as_secs());
         if is_overdue {
+            self.warn_after = None;
             tracing::warn!(last_seen, waited, "waiting too long for {awaited}");
         } else {
             tracing::info!(last_seen, waited, "still waiting for {awaited}");

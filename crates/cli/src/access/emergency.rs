@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, bail};
 use base_names::{Component, ReleaseObjects, ports};
 use k8s_openapi::api::authentication::v1::TokenRequest;
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
-use kube::Api;
 use kube::api::PostParams;
+use kube::{Api, Client};
 use pki_certificates::identities::EMERGENCY_USER;
 use pki_certificates::kubeconfig::render_embedded;
 use pki_certificates::{Authority, AuthorityClient, Profile};
@@ -45,32 +45,15 @@ impl AdminKubeconfig {
     /// Authenticates with a token of that Pod, which no other server accepts.
     pub(crate) async fn emergency_of_release(access: &Access) -> Result<(String, OffsetDateTime)> {
         let stored = Self::of_release(access).await?;
-        let component = Component::CertificateAuthority;
-        let forward = PortForward::to(access, component, ports::CERTIFICATE_AUTHORITY).await?;
+        let forward =
+            PortForward::to(access, Component::CertificateAuthority, ports::CERTIFICATE_AUTHORITY).await?;
         let management = access.connect().await?;
-        let objects = ReleaseObjects::of(access.release.as_str());
+        let client = &management.client;
         let namespace = &management.namespace;
 
-        let config_maps: Api<ConfigMap> = Api::namespaced(management.client.clone(), namespace);
-        let action = format!("read ConfigMap {namespace}/{}", objects.trust());
-        let trust = request(&action, access.timeout, config_maps.get(&objects.trust())).await?;
         let bundle_name = Authority::Internal.bundle();
-        let Some(bundle) = trust.data.and_then(|mut data| data.remove(bundle_name)) else {
-            bail!("cannot {action}: it has no key {bundle_name}");
-        };
-
-        let accounts: Api<ServiceAccount> = Api::namespaced(management.client.clone(), namespace);
-        let account = objects.component(component);
-        let parameters = PostParams::default();
-        let body = json!({ "spec": {
-            "audiences": [objects.audience(namespace)],
-            "expirationSeconds": TOKEN_SECONDS,
-            "boundObjectRef": { "apiVersion": "v1", "kind": "Pod", "name": forward.pod },
-        }});
-        let action = format!("create a token for ServiceAccount {namespace}/{account}");
-        let creation = accounts.create_subresource("token", &account, &parameters, &body);
-        let created: TokenRequest = request(&action, access.timeout, creation).await?;
-        let token = created.status.map(|status| status.token).unwrap_or_default();
+        let bundle = read_trust_bundle(access, client, namespace, bundle_name).await?;
+        let token = create_authority_token(access, client, namespace, &forward.pod).await?;
 
         // `AuthorityClient` reads its token and its trust bundle from files.
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
@@ -83,4 +66,45 @@ impl AdminKubeconfig {
         let url = format!("https://{}", forward.address);
         stored.emergency(&AuthorityClient::new(&url, token_file, bundle_file)).await
     }
+}
+
+/// Reads the bundle `bundle_name` from the release's ConfigMap of trust bundles.
+async fn read_trust_bundle(
+    access: &Access,
+    client: &Client,
+    namespace: &str,
+    bundle_name: &str,
+) -> Result<String> {
+    let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
+    let name = ReleaseObjects::of(access.release.as_str()).trust();
+    let action = format!("read ConfigMap {namespace}/{name}");
+    let trust = request(&action, access.timeout, config_maps.get(&name)).await?;
+
+    let Some(bundle) = trust.data.and_then(|mut data| data.remove(bundle_name)) else {
+        bail!("cannot {action}: it has no key {bundle_name}");
+    };
+    Ok(bundle)
+}
+
+/// Creates a token of the certificate authority's own ServiceAccount, bound to its Pod `pod`.
+async fn create_authority_token(
+    access: &Access,
+    client: &Client,
+    namespace: &str,
+    pod: &str,
+) -> Result<String> {
+    let objects = ReleaseObjects::of(access.release.as_str());
+    let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), namespace);
+    let account = objects.component(Component::CertificateAuthority);
+    let parameters = PostParams::default();
+    let body = json!({ "spec": {
+        "audiences": [objects.audience(namespace)],
+        "expirationSeconds": TOKEN_SECONDS,
+        "boundObjectRef": { "apiVersion": "v1", "kind": "Pod", "name": pod },
+    }});
+
+    let action = format!("create a token for ServiceAccount {namespace}/{account}");
+    let creation = accounts.create_subresource("token", &account, &parameters, &body);
+    let created: TokenRequest = request(&action, access.timeout, creation).await?;
+    Ok(created.status.map(|status| status.token).unwrap_or_default())
 }

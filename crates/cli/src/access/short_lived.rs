@@ -47,31 +47,13 @@ impl Administrator {
         let unsigned = signing_request(&key, &user, &self.identity.group, ttl).context(failed)?;
 
         let requests: Api<CertificateSigningRequest> = Api::all(self.client());
-        let action = "create a CertificateSigningRequest in the hosted cluster";
-        let limit = self.timeout.max(WAKE_TIMEOUT);
-        let name =
-            request(action, limit, requests.create(&PostParams::default(), &unsigned)).await?.name_any();
-
-        let condition = json!({ "type": "Approved", "status": "True", "reason": "PilothouseKubeconfig" });
-        let approval = Patch::Merge(json!({ "status": { "conditions": [condition] } }));
-        let action = format!("approve CertificateSigningRequest {name:?}");
-        let parameters = PatchParams::default();
-        request(&action, self.timeout, requests.patch_approval(&name, &parameters, &approval)).await?;
+        let name = self.submit(&requests, &unsigned).await?;
+        self.approve(&requests, &name).await?;
 
         let certificate = self.until_signed(&requests, &name).await?;
         let info = CertificateInfo::parse(&certificate, None, None)
             .map_err(|error| not_signed(&name, &error.to_string()))?;
-
-        // The signer shortens a lifetime above its limit without an error. A shortfall of up to
-        // `BACKDATED` is accepted.
-        let validity = Duration::try_from(info.not_after - info.not_before).unwrap_or_default();
-        if validity + BACKDATED < ttl {
-            bail!(
-                "the cluster signs certificates for at most {}; reduce --ttl, or raise \
-                 --cluster-signing-duration of kube-controller-manager",
-                as_flag_value(validity)
-            );
-        }
+        check_lifetime(&info, ttl)?;
 
         let text = render_embedded(
             &self.identity.cluster_name,
@@ -82,6 +64,27 @@ impl Administrator {
             key.serialize_pem().as_bytes(),
         );
         Ok((text, info.not_after))
+    }
+
+    /// Creates the request `unsigned`, and returns its generated name.
+    async fn submit(
+        &self,
+        requests: &Api<CertificateSigningRequest>,
+        unsigned: &CertificateSigningRequest,
+    ) -> Result<String> {
+        let action = "create a CertificateSigningRequest in the hosted cluster";
+        let limit = self.timeout.max(WAKE_TIMEOUT);
+        let created = request(action, limit, requests.create(&PostParams::default(), unsigned)).await?;
+        Ok(created.name_any())
+    }
+
+    async fn approve(&self, requests: &Api<CertificateSigningRequest>, name: &str) -> Result<()> {
+        let condition = json!({ "type": "Approved", "status": "True", "reason": "PilothouseKubeconfig" });
+        let approval = Patch::Merge(json!({ "status": { "conditions": [condition] } }));
+        let action = format!("approve CertificateSigningRequest {name:?}");
+        let parameters = PatchParams::default();
+        request(&action, self.timeout, requests.patch_approval(name, &parameters, &approval)).await?;
+        Ok(())
     }
 
     /// Polls the request `name` until it is signed, and returns the certificate.
@@ -101,6 +104,20 @@ impl Administrator {
         }
         Err(not_signed(name, &format!("no certificate within {SIGNING_TIMEOUT:?}")))
     }
+}
+
+/// Fails if the certificate is valid for less than `ttl`. The signer shortens a lifetime above its
+/// limit without an error. A shortfall of up to [`BACKDATED`] is accepted.
+fn check_lifetime(info: &CertificateInfo, ttl: Duration) -> Result<()> {
+    let validity = Duration::try_from(info.not_after - info.not_before).unwrap_or_default();
+    if validity + BACKDATED < ttl {
+        bail!(
+            "the cluster signs certificates for at most {}; reduce --ttl, or raise \
+             --cluster-signing-duration of kube-controller-manager",
+            as_flag_value(validity)
+        );
+    }
+    Ok(())
 }
 
 fn not_signed(name: &str, reason: &str) -> anyhow::Error {

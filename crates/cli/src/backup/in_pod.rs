@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use base_names::{Component, ReleaseObjects, labels};
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{AttachParams, ListParams};
+use kube::api::{AttachParams, AttachedProcess, ListParams};
 use kube::{Api, ResourceExt as _};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
@@ -30,6 +30,18 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
     };
     let name = pod.name_any();
 
+    let action = format!("run a command in Pod {name}");
+    let attach = AttachParams::default().container(component.name());
+    let mut process = within(access, &action, pods.exec(&name, command_for(request), &attach)).await?;
+
+    let Some(response) = read_response(&mut process).await else {
+        bail!("cannot {action}: the connection was closed");
+    };
+    Ok(response)
+}
+
+/// The command line that sends `request` from inside the etcd-backup container.
+fn command_for(request: Request) -> Vec<String> {
     let arguments: &[&str] = match request {
         Request::List { json: false } => &["list"],
         Request::List { json: true } => &["list", "--output=json"],
@@ -37,30 +49,25 @@ pub(crate) async fn ask_hosted(access: &Access, request: Request) -> Result<Resp
         Request::Create => &["create"],
         Request::Flush => &["flush"],
     };
-    let program = format!("/{}", component.supervisor());
-    let command = [&[program.as_str()], arguments].concat();
 
-    let action = format!("run a command in Pod {name}");
-    let attach = AttachParams::default().container(component.name());
-    let mut process = within(access, &action, pods.exec(&name, command, &attach)).await?;
+    let mut command = vec![format!("/{}", Component::EtcdBackup.supervisor())];
+    command.extend(arguments.iter().copied().map(str::to_owned));
+    command
+}
 
+/// Waits for the output and the exit status of `process`. Returns `None` if the connection breaks.
+async fn read_response(process: &mut AttachedProcess) -> Option<Response> {
     // The exit status arrives on its own channel, and is missing if the connection breaks.
-    let status = process.take_status();
+    let pending_status = process.take_status();
     let (stdout, stderr) = tokio::join!(read_all(process.stdout()), read_all(process.stderr()));
-    let status = match status {
-        Some(status) => status.await,
-        None => None,
-    };
-    let Some(status) = status else {
-        bail!("cannot {action}: the connection was closed");
-    };
+    let status = pending_status?.await?;
 
     // If the command has printed nothing, the message of its exit status is the only explanation.
     let mut text = stdout + &stderr;
     if text.is_empty() {
         text = status.message.unwrap_or_default() + "\n";
     }
-    Ok(Response { success: status.status.as_deref() == Some("Success"), text })
+    Some(Response { success: status.status.as_deref() == Some("Success"), text })
 }
 
 /// Returns whether a Pod is running and is not being deleted.

@@ -16,12 +16,13 @@ use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, S
 use pki_certificates::RotationTarget;
 use pki_certificates::identities::Person;
 
+pub(crate) use self::selection::HostedArguments;
 use self::selection::{
-    ControlPlane, DownloadArguments, HostedArguments, Management, Selection, own_directory,
-    positive_duration, require_linux,
+    ControlPlane, DownloadArguments, Management, Selection, own_directory, positive_duration, require_linux,
 };
 pub(crate) use self::up::UpArguments;
 use crate::access::MIN_TTL;
+use crate::commands::Rotation;
 use crate::local::{Drill, NodeRequest};
 use crate::restore::{RestoreRequest, SelectedState};
 
@@ -355,14 +356,12 @@ pub(crate) enum Keys {
 }
 
 impl Keys {
-    /// Returns the keys to rotate in stages, or `None` for the admin kubeconfig, which is replaced
-    /// in one step.
-    pub(crate) const fn staged(self) -> Option<RotationTarget> {
+    pub(crate) const fn rotation(self) -> Rotation {
         match self {
-            Self::ServiceAccountKey => Some(RotationTarget::ServiceAccount),
-            Self::EncryptionKey => Some(RotationTarget::Encryption),
-            Self::CertificateAuthorities => Some(RotationTarget::CertificateAuthorities),
-            Self::AdminKubeconfig => None,
+            Self::ServiceAccountKey => Rotation::Staged(RotationTarget::ServiceAccount),
+            Self::EncryptionKey => Rotation::Staged(RotationTarget::Encryption),
+            Self::CertificateAuthorities => Rotation::Staged(RotationTarget::CertificateAuthorities),
+            Self::AdminKubeconfig => Rotation::AdminKubeconfig,
         }
     }
 }
@@ -594,19 +593,26 @@ impl CommandLine {
 /// Returns the flag that selects a local control plane although `--release` is given. Environment
 /// variables do not conflict, because they are also set for other commands.
 fn conflicting_local_flag(matches: &ArgMatches) -> Option<&'static str> {
-    let (_, given) = matches.subcommand()?;
+    let (_, subcommand) = matches.subcommand()?;
     // `backup` has its flags on a second level of subcommands.
-    let given = given.subcommand().map_or(given, |(_, nested)| nested);
+    let given = subcommand.subcommand().map_or(subcommand, |(_, nested)| nested);
 
-    // Not every subcommand has these flags, and `value_source` requires a known ID.
-    let is_on_command_line = |id: &str| {
-        given.try_contains_id(id).is_ok() && given.value_source(id) == Some(ValueSource::CommandLine)
-    };
-    if !is_on_command_line("release") {
+    if !is_on_command_line(given, "release") {
         return None;
     }
-    let flags = [("name", "--name"), ("state_dir", "--state-dir")];
-    flags.into_iter().find(|(id, _)| is_on_command_line(id)).map(|(_, flag)| flag)
+
+    if is_on_command_line(given, "name") {
+        Some("--name")
+    } else if is_on_command_line(given, "state_dir") {
+        Some("--state-dir")
+    } else {
+        None
+    }
+}
+
+fn is_on_command_line(given: &ArgMatches, id: &str) -> bool {
+    // Not every subcommand has every flag, and `value_source` requires a known ID.
+    given.try_contains_id(id).is_ok() && given.value_source(id) == Some(ValueSource::CommandLine)
 }
 
 impl NodeCredentialsArguments {

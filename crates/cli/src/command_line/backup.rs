@@ -9,6 +9,7 @@ use super::exit_code::{SUCCESS, interrupted};
 use super::interrupt::interruptible;
 use super::output::{print_error, print_line, print_result};
 use crate::backup::{self, Request, Response};
+use crate::local::DrillOutcome;
 
 /// Runs a subcommand of `backup`. `list` and `verify` read the store directly with `--store-url`,
 /// for which clap requires `--identity`. Otherwise they send a request to the running etcd-backup.
@@ -31,8 +32,8 @@ pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<
         // `interruptible` would drop the drill, which has to stop its processes and remove its
         // files.
         BackupCommand::Drill(arguments) => match arguments.drill()?.run(signals.stop_requested()).await? {
-            Ok(report) => print_result(&report.text, report.passed),
-            Err(signal) => Ok(interrupted(signal)),
+            DrillOutcome::Finished(report) => print_result(&report.text, report.passed),
+            DrillOutcome::Interrupted(signal) => Ok(interrupted(signal)),
         },
     }
 }

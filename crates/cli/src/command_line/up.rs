@@ -13,7 +13,7 @@ use crate::local::{self, Daemon, Display};
 pub(super) async fn up(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     let mut display = if arguments.background.is_some() { Display::quiet() } else { Display::on_stdout() };
     let prepared = tokio::select! {
-        prepared = local::prepare(arguments.request()?, &mut display) => prepared?,
+        prepared = local::prepare(arguments.into_request()?, &mut display) => prepared?,
         // No process has started yet, so there is nothing to stop.
         _ = signals.stop_requested() => return Ok(SUCCESS),
     };
@@ -25,7 +25,7 @@ pub(super) async fn up(arguments: UpArguments, signals: &Signals) -> Result<u8> 
 /// the control plane is ready.
 pub(super) async fn up_detached(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     let timeout = arguments.timeout;
-    let request = arguments.request()?;
+    let request = arguments.into_request()?;
 
     let validate = async { local::validate_and_download(&request).await.map(|()| SUCCESS) };
     let code = interruptible(signals, validate, None).await?;

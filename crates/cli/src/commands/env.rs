@@ -1,5 +1,6 @@
 //! `pilothouse env`: shell commands that point kubectl at a control plane.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -12,7 +13,7 @@ use tokio::net::TcpStream;
 
 use crate::commands::target::{Target, management_kubectl};
 use crate::local::{read_manifest, shell_exports, shell_quote, state_root};
-use crate::status::KubeconfigSource;
+use crate::status::{Access, KubeconfigSource};
 
 /// The first of the 4096 local ports for `kubectl port-forward`.
 const FIRST_PORT: u16 = 12_000;
@@ -21,13 +22,22 @@ impl Target {
     /// Returns the commands. For a release, first writes a kubeconfig that expires after `ttl`, and
     /// prints instructions on stderr.
     pub(crate) async fn env(&self, ttl: Duration, person: Option<&Person>) -> Result<String> {
-        let access = match self {
-            Self::Local(paths, name) => {
-                return Ok(shell_exports(&read_manifest(paths, name)?, paths).join("\n"));
+        match self {
+            Self::Local(paths, name) => Ok(shell_exports(&read_manifest(paths, name)?, paths).join("\n")),
+            Self::Hosted(access) => {
+                let path = Box::pin(self.set_up_kubeconfig(access, ttl, person)).await?;
+                Ok(format!("export KUBECONFIG={}", shell_quote(&path)))
             }
-            Self::Hosted(access) => access,
-        };
+        }
+    }
 
+    /// Writes a short-lived kubeconfig for a release, and prints how to use it. Returns its path.
+    async fn set_up_kubeconfig(
+        &self,
+        access: &Access,
+        ttl: Duration,
+        person: Option<&Person>,
+    ) -> Result<PathBuf> {
         // The underscore avoids a clash with a local control plane, whose name is a DNS label.
         let directory = state_root()
             .context("neither XDG_STATE_HOME nor HOME is set; set one of them")?
@@ -40,8 +50,7 @@ impl Target {
 
         let mut administrator = self.administrator().await?;
         let port = forwarded_port(&id);
-        let probe = tokio::time::timeout(access.timeout, connect(administrator.server())).await;
-        let is_reachable = matches!(probe, Ok(Some(_)));
+        let is_reachable = accepts_connections(administrator.server(), access.timeout).await;
         if !is_reachable {
             administrator.set_server(format!("https://127.0.0.1:{port}"));
         }
@@ -50,10 +59,7 @@ impl Target {
         // edited Secret could make kubectl run a program.
         let (kubeconfig, _expires) = administrator.short_lived_kubeconfig(ttl, person).await?;
         create_private_directory(&directory)?;
-        // This second file lets later commands with `--release` find the management cluster.
-        let source = serde_json::json!(management.source).to_string();
-        write_private(&KubeconfigSource::path_for(path.as_os_str()), source.as_bytes())?;
-        write_private(&path, kubeconfig.as_bytes())?;
+        write_kubeconfig(&path, &kubeconfig, &management.source)?;
 
         print_stderr(&format!(
             "kubectl and helm will use the hosted cluster {}. When the kubeconfig expires, run this \
@@ -75,8 +81,16 @@ impl Target {
                 "kubectl is not installed. To get it, run: export PATH=\"$PATH:$(pilothouse download)\"",
             );
         }
-        Ok(format!("export KUBECONFIG={}", shell_quote(&path)))
+        Ok(path)
     }
+}
+
+/// Writes a kubeconfig, and a second file that lets later commands with `--release` find the
+/// management cluster.
+fn write_kubeconfig(path: &Path, kubeconfig: &str, management: &KubeconfigSource) -> Result<()> {
+    let source = serde_json::json!(management).to_string();
+    write_private(&KubeconfigSource::path_for(path.as_os_str()), source.as_bytes())?;
+    Ok(write_private(path, kubeconfig.as_bytes())?)
 }
 
 /// Derives a local port from the first three digits of a release's hexadecimal `id`. The port is the
@@ -90,8 +104,10 @@ fn has_kubectl() -> bool {
     std::env::split_paths(&path).any(|directory| directory.join("kubectl").is_file())
 }
 
-/// Opens a TCP connection to the URL `server`. Returns `None` if it is invalid or unreachable.
-async fn connect(server: &str) -> Option<TcpStream> {
-    let url: http::Uri = server.parse().ok()?;
-    TcpStream::connect(format!("{}:{}", url.host()?, url.port_u16().unwrap_or(443))).await.ok()
+/// Returns whether the URL `server` is valid, and accepts a TCP connection within `timeout`.
+async fn accepts_connections(server: &str, timeout: Duration) -> bool {
+    let Ok(url) = server.parse::<http::Uri>() else { return false };
+    let Some(host) = url.host() else { return false };
+    let address = format!("{host}:{}", url.port_u16().unwrap_or(443));
+    matches!(tokio::time::timeout(timeout, TcpStream::connect(address)).await, Ok(Ok(_)))
 }

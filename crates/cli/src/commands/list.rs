@@ -75,11 +75,12 @@ pub(crate) async fn list_hosted(access: &Access<()>, all_namespaces: bool) -> Re
     let inventory = Inventory::open(access, all_namespaces).await?;
     let installed = inventory.installed().await?;
 
+    // A label that is not a valid release name is skipped.
     let control_planes = installed.iter().filter_map(|it| Some((it, inventory.control_plane(it)?)));
-    let summaries = stream::iter(control_planes).map(async |(release, mut hosted)| {
+    let requests = stream::iter(control_planes).map(async |(release, mut hosted)| {
         summarize(Some(hosted.connection().namespace.clone()), release.name.clone(), hosted.status().await)
     });
-    let mut summaries: Vec<Summary> = summaries.buffer_unordered(CONCURRENCY).collect().await;
+    let mut summaries: Vec<Summary> = requests.buffer_unordered(CONCURRENCY).collect().await;
 
     // A failure here must not hide the control planes that run.
     match inventory.kept_state(&installed).await {
@@ -170,12 +171,13 @@ pub(crate) fn list_table(summaries: &[Summary]) -> String {
 
 /// Returns the cells of a control plane, separated by tabs.
 fn table_row(summary: &Summary) -> String {
-    let versions = summary.versions.iter().cloned().reduce(|all, next| all + "," + &next);
+    let versions: Vec<&str> = summary.versions.iter().map(String::as_str).collect();
+    let version_cell = if versions.is_empty() { "-".to_owned() } else { versions.join(",") };
     let nodes = summary.nodes.map(|count| format!("{}/{}", count.ready, count.total));
     let cells = [
         summary.namespace.as_deref().unwrap_or("(local)"),
         &summary.name,
-        versions.as_deref().unwrap_or("-"),
+        &version_cell,
         &summary.health,
         nodes.as_deref().unwrap_or("-"),
         summary.backup,

@@ -12,13 +12,34 @@ use crate::commands::target::Target;
 use crate::local::{check_not_in_progress, next_number, revoke_admin_kubeconfigs, rotate};
 use crate::status::{Access, HostedControlPlane};
 
+/// What `rotate` replaces.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Rotation {
+    /// Keys that are rotated in stages.
+    Staged(RotationTarget),
+    /// The admin kubeconfig. It is replaced in one step, which revokes all earlier ones.
+    AdminKubeconfig,
+}
+
+impl Rotation {
+    /// The key of the sequence number in the Helm value `certificateAuthority.rotation`.
+    fn helm_key(self) -> &'static str {
+        match self {
+            Self::Staged(RotationTarget::ServiceAccount) => "serviceAccountKey",
+            Self::Staged(RotationTarget::Encryption) => "encryptionKey",
+            Self::Staged(RotationTarget::CertificateAuthorities) => "certificateAuthorities",
+            Self::AdminKubeconfig => "adminKubeconfig",
+        }
+    }
+}
+
 impl Target {
-    /// Starts a rotation of `keys`, and returns a message. `None` revokes the admin kubeconfigs.
-    /// For a release, returns the Helm value instead, and explains it on stderr.
-    pub(crate) async fn rotate(&self, keys: Option<RotationTarget>) -> Result<String> {
-        match (self, keys) {
-            (Self::Hosted(access), _) => self.helm_value(access, keys).await,
-            (Self::Local(paths, name), Some(keys)) => {
+    /// Starts a rotation, and returns a message. For a release, returns the Helm value instead, and
+    /// explains it on stderr.
+    pub(crate) async fn rotate(&self, rotation: Rotation) -> Result<String> {
+        match (self, rotation) {
+            (Self::Hosted(access), _) => self.advise_helm_value(access, rotation).await,
+            (Self::Local(paths, name), Rotation::Staged(keys)) => {
                 let key = keys.singular();
                 let number = rotate(paths, name, keys).await?;
                 Ok(format!(
@@ -26,7 +47,7 @@ impl Target {
                     self.command("status")
                 ))
             }
-            (Self::Local(paths, name), None) => Ok(format!(
+            (Self::Local(paths, name), Rotation::AdminKubeconfig) => Ok(format!(
                 "Revoked all earlier admin kubeconfigs, and wrote a new one (sequence number {}) to {}.",
                 revoke_admin_kubeconfigs(paths, name).await?,
                 paths.kubeconfig().display()
@@ -34,9 +55,8 @@ impl Target {
         }
     }
 
-    /// Returns the YAML that sets the next sequence number of `keys` (`None`: of the admin
-    /// kubeconfig).
-    async fn helm_value(&self, access: &Access, keys: Option<RotationTarget>) -> Result<String> {
+    /// Returns the YAML that sets the next sequence number, and prints on stderr how to apply it.
+    async fn advise_helm_value(&self, access: &Access, rotation: Rotation) -> Result<String> {
         let mut hosted = HostedControlPlane::open(access).await?;
         let status = hosted.status().await?;
 
@@ -44,20 +64,14 @@ impl Target {
         // the values is not the one in use.
         let mut reported = Vec::new();
         for authority in status.of(Component::CertificateAuthority) {
-            reported.extend(number_in_use(authority, keys)?);
+            reported.extend(number_in_use(authority, rotation)?);
         }
         let current = reported.into_iter().max().with_context(|| {
             let status = self.command("status");
             format!("no certificate authority reports the current sequence number; `{status}` shows why")
         })?;
         let next = next_number(current)?;
-
-        let key = match keys {
-            Some(RotationTarget::ServiceAccount) => "serviceAccountKey",
-            Some(RotationTarget::Encryption) => "encryptionKey",
-            Some(RotationTarget::CertificateAuthorities) => "certificateAuthorities",
-            None => "adminKubeconfig",
-        };
+        let key = rotation.helm_key();
 
         // The advice is not `helm upgrade --set`, which the next upgrade from the values file would
         // undo.
@@ -71,16 +85,16 @@ impl Target {
     }
 }
 
-/// Returns the sequence number of `keys`, or for `None` that of the admin kubeconfig, if `authority`
-/// reports it. Fails while `keys` are being rotated.
-fn number_in_use(authority: &InstanceStatus, keys: Option<RotationTarget>) -> Result<Option<u64>> {
-    let Some(keys) = keys else {
+/// Returns the current sequence number, if `authority` reports it. Fails while an earlier rotation
+/// of the same keys is in progress.
+fn number_in_use(authority: &InstanceStatus, rotation: Rotation) -> Result<Option<u64>> {
+    let Rotation::Staged(keys) = rotation else {
         return Ok(authority.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG).copied());
     };
-    let Some(rotation) = authority.rotations.iter().find(|it| it.key_set == keys.key_set()) else {
+    let Some(reported) = authority.rotations.iter().find(|it| it.key_set == keys.key_set()) else {
         return Ok(None);
     };
 
-    check_not_in_progress(rotation)?;
-    Ok(Some(rotation.key))
+    check_not_in_progress(reported)?;
+    Ok(Some(reported.key))
 }

@@ -24,58 +24,70 @@ pub(crate) enum WaitError {
     Blocked(String),
 }
 
+/// What [`Target::wait`] waits for, and how long.
+pub(crate) struct WaitOptions<'a> {
+    pub(crate) timeout: Duration,
+    /// Whether rotations of keys and CAs must complete too.
+    pub(crate) with_rotations: bool,
+    /// The components whose instances do not count.
+    pub(crate) ignored: &'a [Component],
+    /// The time until the progress is first reported on stderr.
+    pub(crate) first_report: Duration,
+}
+
 impl Target {
-    /// Returns the verdict once no change is outstanding, and reports the progress on stderr after
-    /// `first_report`. Returns [`WaitError::Incomplete`] after `timeout`, or
-    /// [`WaitError::Blocked`] earlier. The instances of the `ignored` components do not count.
-    pub(crate) async fn wait(
-        &self,
-        timeout: Duration,
-        with_rotations: bool,
-        ignored: &[Component],
-        first_report: Duration,
-    ) -> Result<Verdict> {
-        // The list is declared outside `polling`, so that the error of a timeout can include it.
+    /// Returns the verdict once no change is outstanding. Returns [`WaitError::Incomplete`] after
+    /// the timeout, or [`WaitError::Blocked`] earlier.
+    pub(crate) async fn wait(&self, options: &WaitOptions<'_>) -> Result<Verdict> {
+        let timeout = options.timeout;
         let mut outstanding = vec!["the first status".to_owned()];
-        let polling = async {
-            let mut observer = self.observer().await?;
-            let mut next_report = Instant::now() + first_report;
-            let mut has_read_status = false;
-            let mut blocked = Blocked::default();
+        let polling = Box::pin(self.poll_until_complete(options, &mut outstanding));
 
-            loop {
-                outstanding = match observer.status().await {
-                    Ok(mut status) => {
-                        status.instances.retain(|instance| !ignored.contains(&instance.component));
-                        has_read_status = true;
-
-                        let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
-                        if let Some(fatal) = blocked.check(&verdict, Instant::now()) {
-                            return Err(WaitError::Blocked(problem_list(fatal)).into());
-                        }
-
-                        let lines = self.outstanding(&status, &verdict, with_rotations).await;
-                        if lines.is_empty() {
-                            return Ok(verdict);
-                        }
-                        lines
-                    }
-                    Err(error) if is_temporary(&error, has_read_status) => vec![error_chain(&*error)],
-                    Err(error) => return Err(error),
-                };
-
-                if Instant::now() >= next_report
-                    && let Some(first) = outstanding.first()
-                {
-                    next_report = Instant::now() + REPORT_INTERVAL;
-                    print_stderr(&format!("Waiting ({} outstanding): {first}", outstanding.len()));
-                }
-                sleep(observer.interval()).await;
-            }
-        };
-
-        let result = tokio::time::timeout(timeout, Box::pin(polling)).await;
+        let result = tokio::time::timeout(timeout, polling).await;
         result.unwrap_or_else(|_elapsed| Err(WaitError::Incomplete { timeout, outstanding }.into()))
+    }
+
+    /// Polls without a timeout. Each round updates `outstanding`, so that the caller can report it
+    /// after dropping this future.
+    async fn poll_until_complete(
+        &self,
+        options: &WaitOptions<'_>,
+        outstanding: &mut Vec<String>,
+    ) -> Result<Verdict> {
+        let mut observer = self.observer().await?;
+        let mut next_report = Instant::now() + options.first_report;
+        let mut has_read_status = false;
+        let mut blocked = Blocked::default();
+
+        loop {
+            *outstanding = match observer.status().await {
+                Ok(mut status) => {
+                    status.instances.retain(|instance| !options.ignored.contains(&instance.component));
+                    has_read_status = true;
+
+                    let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
+                    if let Some(fatal) = blocked.observe(&verdict, Instant::now()) {
+                        return Err(WaitError::Blocked(problem_list(fatal)).into());
+                    }
+
+                    let lines = self.outstanding(&status, &verdict, options.with_rotations).await;
+                    if lines.is_empty() {
+                        return Ok(verdict);
+                    }
+                    lines
+                }
+                Err(error) if is_temporary(&error, has_read_status) => vec![error_chain(&*error)],
+                Err(error) => return Err(error),
+            };
+
+            if Instant::now() >= next_report
+                && let Some(first) = outstanding.first()
+            {
+                next_report = Instant::now() + REPORT_INTERVAL;
+                print_stderr(&format!("Waiting ({} outstanding): {first}", outstanding.len()));
+            }
+            sleep(observer.interval()).await;
+        }
     }
 
     /// Returns one line for each thing that the change still waits for.

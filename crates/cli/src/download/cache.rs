@@ -70,8 +70,8 @@ impl Download {
 
         // Fetching all checksums first detects an unreachable host before any large transfer.
         let (checksums, archive_checksum) = tokio::try_join!(
-            try_join_all(binaries.iter().map(|binary| client.checksum(binary))),
-            client.checksum(&archive),
+            try_join_all(binaries.iter().map(|binary| client.fetch_checksum(binary))),
+            client.fetch_checksum(&archive),
         )?;
 
         let staging = Staging::create(self.directory().with_added_extension("partial"))?;
@@ -87,7 +87,7 @@ impl Download {
     }
 
     async fn fetch(&self, client: &Client, file: &Artifact, checksum: &str) -> Result<Vec<u8>> {
-        let content = client.verified(file, checksum).await?;
+        let content = client.fetch_verified(file, checksum).await?;
         let size = indicatif::HumanBytes(content.len() as u64);
         (self.report)(&format!("{}: downloaded and verified ({size})", file.name));
         Ok(content)

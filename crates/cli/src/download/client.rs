@@ -36,20 +36,9 @@ pub(crate) struct Client(reqwest::Client);
 impl Client {
     pub(crate) fn new(mirror: Option<&Mirror>) -> Result<Self> {
         let plain_http = mirror.is_some_and(Mirror::is_plain_http);
-        let builder = || {
-            let builder = reqwest::Client::builder()
-                .user_agent(concat!("pilothouse/", env!("CARGO_PKG_VERSION")))
-                .connect_timeout(CONNECT_TIMEOUT)
-                .read_timeout(READ_TIMEOUT)
-                // A redirect must not downgrade HTTPS to HTTP.
-                .https_only(!plain_http);
-            // A proxy cannot reach a mirror on this machine's loopback address.
-            if mirror.is_some_and(Mirror::is_loopback) { builder.no_proxy() } else { builder }
-        };
-
-        let client = match builder().build() {
+        let client = match builder(mirror).build() {
             // A plain HTTP mirror also works on a machine without a trust store.
-            Err(_) if plain_http => builder().tls_certs_only([]).build(),
+            Err(_) if plain_http => builder(mirror).tls_certs_only([]).build(),
             result => result,
         };
         client
@@ -58,7 +47,7 @@ impl Client {
     }
 
     /// Fetches the published SHA-256 checksum of a file, as lowercase hexadecimal digits.
-    pub(crate) async fn checksum(&self, artifact: &Artifact) -> Result<String> {
+    pub(crate) async fn fetch_checksum(&self, artifact: &Artifact) -> Result<String> {
         let url = &artifact.checksum_url;
         let body = self.get(url, MAX_CHECKSUM_BYTES, &ProgressBar::hidden()).await?;
         find_checksum(&String::from_utf8_lossy(&body), &artifact.name)
@@ -66,7 +55,7 @@ impl Client {
     }
 
     /// Fetches a file and returns its content if the checksum matches.
-    pub(crate) async fn verified(&self, artifact: &Artifact, expected: &str) -> Result<Vec<u8>> {
+    pub(crate) async fn fetch_verified(&self, artifact: &Artifact, expected: &str) -> Result<Vec<u8>> {
         let style = ProgressStyle::with_template(PROGRESS_TEMPLATE);
         let progress = ProgressBar::no_length()
             .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
@@ -87,18 +76,7 @@ impl Client {
 
     /// Returns the body at `url`. Fails with [`Unreachable`] if the host does not respond.
     async fn get(&self, url: &str, max_bytes: usize, progress: &ProgressBar) -> Result<Vec<u8>> {
-        let interrupted = |error: reqwest::Error| {
-            anyhow!(error.without_url())
-                .context(format!("the download of {url} did not complete; run the command again"))
-        };
-
-        let mut response = self.0.get(url).send().await.map_err(|error| {
-            if error.is_connect() || error.is_timeout() {
-                Unreachable { url: url.to_owned(), source: error.without_url() }.into()
-            } else {
-                interrupted(error)
-            }
-        })?;
+        let mut response = self.0.get(url).send().await.map_err(|error| request_error(url, error))?;
         let status = response.status();
         ensure!(
             status.is_success(),
@@ -109,7 +87,7 @@ impl Client {
             progress.set_length(length);
         }
         let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(interrupted)? {
+        while let Some(chunk) = response.chunk().await.map_err(|error| incomplete_download(url, error))? {
             if body.len() + chunk.len() > max_bytes {
                 bail!("{url} is larger than {max_bytes} bytes; check --mirror");
             }
@@ -118,4 +96,29 @@ impl Client {
         }
         Ok(body)
     }
+}
+
+fn builder(mirror: Option<&Mirror>) -> reqwest::ClientBuilder {
+    let builder = reqwest::Client::builder()
+        .user_agent(concat!("pilothouse/", env!("CARGO_PKG_VERSION")))
+        .connect_timeout(CONNECT_TIMEOUT)
+        .read_timeout(READ_TIMEOUT)
+        // A redirect must not downgrade HTTPS to HTTP.
+        .https_only(!mirror.is_some_and(Mirror::is_plain_http));
+    // A proxy cannot reach a mirror on this machine's loopback address.
+    if mirror.is_some_and(Mirror::is_loopback) { builder.no_proxy() } else { builder }
+}
+
+/// Converts the error of a request that got no response.
+fn request_error(url: &str, error: reqwest::Error) -> anyhow::Error {
+    if error.is_connect() || error.is_timeout() {
+        Unreachable { url: url.to_owned(), source: error.without_url() }.into()
+    } else {
+        incomplete_download(url, error)
+    }
+}
+
+fn incomplete_download(url: &str, error: reqwest::Error) -> anyhow::Error {
+    anyhow!(error.without_url())
+        .context(format!("the download of {url} did not complete; run the command again"))
 }

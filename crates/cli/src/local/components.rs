@@ -31,17 +31,20 @@ pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVe
         check_executable(path, CLOUD_REMEDY)?;
     }
 
-    let path = |component: Component| settings.components.join(component.name());
-    for component in UPSTREAM {
-        check_executable(&path(component), UPSTREAM_REMEDY)?;
+    let path_of = |component: Component| settings.components.join(component.name());
+    let etcd = path_of(Component::Etcd);
+    let apiserver = path_of(Component::KubeApiserver);
+    let controller_manager = path_of(Component::KubeControllerManager);
+    let scheduler = path_of(Component::KubeScheduler);
+    for path in [&etcd, &apiserver, &controller_manager, &scheduler] {
+        check_executable(path, UPSTREAM_REMEDY)?;
     }
 
-    let [etcd, apiserver, controller_manager, scheduler] = UPSTREAM.map(path);
     let (etcd_version, apiserver_version, controller_manager_version, scheduler_version) = tokio::join!(
-        version(&etcd, EtcdVersion::parse),
-        version(&apiserver, KubernetesVersion::parse),
-        version(&controller_manager, KubernetesVersion::parse),
-        version(&scheduler, KubernetesVersion::parse),
+        query_version(&etcd, EtcdVersion::parse),
+        query_version(&apiserver, KubernetesVersion::parse),
+        query_version(&controller_manager, KubernetesVersion::parse),
+        query_version(&scheduler, KubernetesVersion::parse),
     );
 
     let expected = apiserver_version?;
@@ -65,9 +68,6 @@ pub(crate) fn check_supervisors(plan: &Plan) -> Result<()> {
     plan.instances.iter().try_for_each(|instance| check_executable(&instance.program, SUPERVISOR_REMEDY))
 }
 
-const UPSTREAM: [Component; 4] =
-    [Component::Etcd, Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler];
-
 pub(crate) fn check_executable(path: &Path, remedy: &'static str) -> Result<()> {
     let Ok(metadata) = path.metadata() else {
         bail!("cannot find {}; {remedy}", path.display());
@@ -79,7 +79,7 @@ pub(crate) fn check_executable(path: &Path, remedy: &'static str) -> Result<()> 
 }
 
 /// Runs a binary with `--version`, and parses the output.
-async fn version<T>(path: &Path, parse: fn(&str) -> Result<T, VersionError>) -> Result<T> {
+async fn query_version<T>(path: &Path, parse: fn(&str) -> Result<T, VersionError>) -> Result<T> {
     let spawn = Spawn::new(path).arguments(["--version"]);
     #[cfg(test)]
     let spawn = spawn.allow_any_thread();

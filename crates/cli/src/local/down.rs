@@ -32,7 +32,7 @@ pub(crate) async fn down(
     purge: bool,
     display: &mut Display,
 ) -> Result<()> {
-    let holder = holder(paths).await?;
+    let holder = find_holder(paths).await?;
     let manifest = find_manifest(paths, name)?;
 
     // There can be work without a manifest. An `up` that has just started holds the lock but has not
@@ -102,7 +102,7 @@ fn what_a_purge_removes(name: &ClusterName, config: Option<&Config>) -> String {
 ///
 /// The process is identified by its pid file. The pid in the lock file is not enough: if the holder
 /// runs in a container or on another machine, that pid is an unrelated process here.
-async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>> {
+async fn find_holder(paths: &StatePaths) -> Result<Option<ProcessHandle>> {
     let lock = paths.lock();
     let search = async {
         loop {
@@ -182,19 +182,24 @@ async fn until_exited(
     display: &mut Display,
 ) -> Result<()> {
     let mut exited = std::pin::pin!(holder.exited());
-    let mut has_exited = false;
     loop {
-        if let Some(plan) = plan {
-            let statuses = collect_status(plan, paths).await?;
-            display.show(statuses.iter().map(Row::stopping).collect());
+        show_progress(plan, paths, display).await?;
+        if tokio::time::timeout(POLL_INTERVAL, &mut exited).await.is_ok() {
+            break;
         }
-
-        // The loop runs once more after the exit, so that the display shows the final state.
-        if has_exited {
-            return Ok(());
-        }
-        has_exited = tokio::time::timeout(POLL_INTERVAL, &mut exited).await.is_ok();
     }
+
+    // The last round was shown before the exit, so the final state is still missing.
+    show_progress(plan, paths, display).await
+}
+
+/// Shows the current state of the instances. Without a plan, they are unknown.
+async fn show_progress(plan: Option<&Plan>, paths: &StatePaths, display: &mut Display) -> Result<()> {
+    if let Some(plan) = plan {
+        let statuses = collect_status(plan, paths).await?;
+        display.show(statuses.iter().map(Row::stopping).collect());
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -208,17 +213,17 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let paths = StatePaths::new(directory.path().to_owned());
         base_fs::create_private_directory(&paths.run()).unwrap();
-        assert!(holder(&paths).await.unwrap().is_none());
+        assert!(find_holder(&paths).await.unwrap().is_none());
 
         let _held = FileLock::acquire(&paths.lock()).unwrap();
-        assert!(holder(&paths).await.unwrap_err().to_string().starts_with("cannot find the process"));
+        assert!(find_holder(&paths).await.unwrap_err().to_string().starts_with("cannot find the process"));
 
         // A process in a container or on another machine can have the same pid.
         let own = ProcessIdentity::own().unwrap();
         let elsewhere = ProcessIdentity { start_time: own.start_time + 1, ..own.clone() };
         for (process, found) in [(elsewhere, false), (own, true)] {
             PidFile { process, restarts: 0, ready: true }.write(&paths, SELF).unwrap();
-            assert_eq!(holder(&paths).await.is_ok_and(|holder| holder.is_some()), found);
+            assert_eq!(find_holder(&paths).await.is_ok_and(|holder| holder.is_some()), found);
         }
     }
 }

@@ -66,10 +66,17 @@ pub(crate) struct DrillReport {
     pub(crate) text: String,
 }
 
+/// How a drill has ended, unless it could not run.
+pub(crate) enum DrillOutcome<T> {
+    Finished(DrillReport),
+    /// Holds the output of the future that has interrupted the drill.
+    Interrupted(T),
+}
+
 impl Drill {
-    /// Runs the drill, and removes its processes and files. If `interrupt` resolves first, its output
-    /// takes the place of the report. Must run in a `LocalSet` on the main thread.
-    pub(crate) async fn run<T>(&self, interrupt: impl Future<Output = T>) -> Result<Result<DrillReport, T>> {
+    /// Runs the drill until it finishes or `interrupt` resolves, and removes its processes and files.
+    /// Must run in a `LocalSet` on the main thread.
+    pub(crate) async fn run<T>(&self, interrupt: impl Future<Output = T>) -> Result<DrillOutcome<T>> {
         let directory = tempfile::TempDir::with_prefix("pilothouse-drill-")
             .context("cannot create a temporary directory; set TMPDIR")?;
         let paths = StatePaths::new(directory.path().join("state"));
@@ -77,12 +84,12 @@ impl Drill {
 
         let mut running = Vec::new();
         let outcome = tokio::select! {
-            report = Box::pin(self.restore(&paths, block, &mut running)) => report.map(Ok),
+            report = Box::pin(self.restore(&paths, block, &mut running)) => report.map(DrillOutcome::Finished),
             () = tokio::time::sleep(self.timeout) => Err(anyhow!(
                 "the drill did not finish within {:?}; check the messages above, or raise --timeout",
                 self.timeout
             )),
-            output = interrupt => Ok(Err(output)),
+            output = interrupt => Ok(DrillOutcome::Interrupted(output)),
         };
 
         for instance in running.into_iter().rev() {
@@ -126,13 +133,10 @@ impl Drill {
         until_restored(&plan, &shared.views).await?;
 
         let likely_key_space = expected.etcd_prefix.as_deref().map(KeySpace::new).unwrap_or_default();
-        let mut content = Content::default();
-        // The plan has exactly one member.
-        for member in plan.select(Component::Etcd.name()) {
-            content = Box::pin(read(member, paths, &encryption_keys, &likely_key_space))
-                .await
-                .context("cannot read from the restored etcd")?;
-        }
+        let member = plan.select(Component::Etcd.name()).pop().context("the drill has no etcd member")?;
+        let content = Box::pin(read(member, paths, &encryption_keys, &likely_key_space))
+            .await
+            .context("cannot read from the restored etcd")?;
 
         let kms = expected.kms_name.as_deref().map_or(KmsPlugin::Absent, KmsPlugin::Named);
         let result = content.check(kms, expected.kms_resources);

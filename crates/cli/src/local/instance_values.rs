@@ -2,7 +2,6 @@
 //!
 //! Every instance gets all values, so a new setting needs no change here.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use base_fs::FileError;
@@ -12,7 +11,7 @@ use supervisor_runtime::config::{Document, ETCD_CLIENT, Scope, key_scopes};
 
 use crate::local::manifest::Manifest;
 use crate::local::paths::{SELF, StatePaths};
-use crate::local::plan::{Instance, LOOPBACK, Plan, shutdown_timings};
+use crate::local::plan::{Instance, LOOPBACK, Plan, ShutdownTimings, shutdown_timings};
 use crate::local::ports::PortUse;
 
 /// Creates the instances' directories and files. `values` are those for the supervisors.
@@ -23,7 +22,8 @@ pub(crate) fn write(
     paths: &StatePaths,
 ) -> Result<(), FileError> {
     add_wiring(&mut values, manifest, plan, paths);
-    write_inline_files(&mut values, manifest, paths)?;
+    write_inline_files(&mut values, paths)?;
+    write_audit_policy(&mut values, manifest, paths)?;
     add_data_source(&mut values, manifest);
 
     for instance in &plan.instances {
@@ -95,43 +95,49 @@ fn listener_url(instance: &Instance, port_use: PortUse) -> Option<String> {
 
 /// Writes inline content to files, and puts their paths into `values`. Supervisors take these
 /// values only as files, which the chart mounts.
-fn write_inline_files(
+fn write_inline_files(values: &mut Document, paths: &StatePaths) -> Result<(), FileError> {
+    for (key, scope) in key_scopes() {
+        let Scope::FileContent { path_key } = scope else { continue };
+        let content = match values.remove(key) {
+            Some(Value::String(text)) if !text.is_empty() => text,
+            Some(Value::Array(list)) if !list.is_empty() => json!(list).to_string(),
+            _ => continue,
+        };
+        values.set(path_key, write_file_for(key, &content, paths)?);
+    }
+    Ok(())
+}
+
+/// Replaces the audit values with a policy file, and flags that send the audit log to stdout.
+fn write_audit_policy(
     values: &mut Document,
     manifest: &Manifest,
     paths: &StatePaths,
 ) -> Result<(), FileError> {
-    let write_file = |key: &str, content: &str| {
-        let path: PathBuf = paths.instance(SELF).join(key);
-        base_fs::write_private(&path, content.as_bytes()).map(|()| path.display().to_string())
-    };
-
-    for (key, scope) in key_scopes() {
-        let Scope::FileContent { path_key } = scope else { continue };
-        match values.remove(key) {
-            Some(Value::String(text)) if !text.is_empty() => values.set(path_key, write_file(key, &text)?),
-            Some(Value::Array(list)) if !list.is_empty() => {
-                values.set(path_key, write_file(key, &json!(list).to_string())?);
-            }
-            _ => {}
-        }
-    }
-
-    // The audit values become a policy file, and flags that send the audit log to stdout.
     let api = &manifest.settings.config().api_server;
-    if values.remove("apiServer.audit").is_some() && api.audit.enabled {
-        let policy = json!({
-            "apiVersion": "audit.k8s.io/v1",
-            "kind": "Policy",
-            "omitStages": api.audit.omit_stages,
-            "rules": api.audit.rules,
-        });
-        let audit_flags = [
-            format!("--audit-policy-file={}", write_file("apiServer.audit", &policy.to_string())?),
-            "--audit-log-path=-".to_owned(),
-        ];
-        values.set("apiServer.extraArgs", [&audit_flags[..], &api.extra_args].concat());
+    let given = values.remove("apiServer.audit");
+    if given.is_none() || !api.audit.enabled {
+        return Ok(());
     }
+
+    let policy = json!({
+        "apiVersion": "audit.k8s.io/v1",
+        "kind": "Policy",
+        "omitStages": api.audit.omit_stages,
+        "rules": api.audit.rules,
+    });
+    let policy_file = write_file_for("apiServer.audit", &policy.to_string(), paths)?;
+
+    let audit_flags = [format!("--audit-policy-file={policy_file}"), "--audit-log-path=-".to_owned()];
+    values.set("apiServer.extraArgs", [&audit_flags[..], &api.extra_args].concat());
     Ok(())
+}
+
+/// Writes the content of the value `key` to a file of that name, and returns its path.
+fn write_file_for(key: &str, content: &str, paths: &StatePaths) -> Result<String, FileError> {
+    let path = paths.instance(SELF).join(key);
+    base_fs::write_private(&path, content.as_bytes())?;
+    Ok(path.display().to_string())
 }
 
 /// Adds the values that make etcd start from a backup or a snapshot, if one is configured. `up` has
@@ -141,8 +147,10 @@ fn add_data_source(values: &mut Document, manifest: &Manifest) {
     let config = manifest.settings.config();
     let prefix = supervisor_flags::etcd_prefix(&config.api_server.extra_args);
 
-    if config.restore.url.is_some() || config.import.snapshot_file.is_some() {
-        let is_import = config.restore.url.is_none();
+    let is_restore = config.restore.url.is_some();
+    let is_import = !is_restore && config.import.snapshot_file.is_some();
+    if is_restore || is_import {
+        // A snapshot has no settings record, so etcd's supervisor compares the values with its data.
         let compared = if is_import { Some(compared_by_import(values, manifest).0) } else { None };
         let encryption = &config.api_server.encryption;
         let encrypted: Value = encryption.resources.iter().map(|it| it.0.to_string()).collect();
@@ -215,17 +223,17 @@ fn for_instance(
     }
 
     let config = manifest.settings.config();
-    // As in the chart, a component with several replicas keeps its fast failover. etcd's supervisor
-    // counts the members itself.
+    // `lowPower` slows a failover down. As in the chart, a component with several replicas therefore
+    // does not get it. etcd's supervisor counts the members itself.
     if *component != Component::Etcd && manifest.settings.values.replicas(*component) > 1 {
         values.remove("lowPower");
     }
 
-    if let Some((section, ..)) = config.section(*component) {
-        let (delay, timeout) = shutdown_timings(config, *component);
+    if let Some(section) = config.section(*component) {
+        let ShutdownTimings { delay, timeout } = shutdown_timings(config, *component);
         let text = |time: Duration| format!("{}s", time.as_secs());
         values.set(
-            &format!("{section}.supervision"),
+            &format!("{}.supervision", section.key),
             json!({"maxShutdownDelay": delay.map(text), "shutdownTimeout": text(timeout)}),
         );
     }
@@ -234,6 +242,8 @@ fn for_instance(
 
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
     use supervisor_runtime::config::{Config, ValueArguments};
 
     use super::*;

@@ -73,6 +73,22 @@ pub mod node_files {
     ];
 }
 
+/// The names of a certificate's file and of its key's file.
+#[derive(Clone, Copy)]
+struct LeafFiles {
+    certificate: &'static str,
+    key: &'static str,
+}
+
+const KUBELET_CLIENT: LeafFiles =
+    LeafFiles { certificate: node_files::KUBELET_CLIENT_CERTIFICATE, key: node_files::KUBELET_CLIENT_KEY };
+const KUBELET_SERVING: LeafFiles =
+    LeafFiles { certificate: node_files::KUBELET_SERVING_CERTIFICATE, key: node_files::KUBELET_SERVING_KEY };
+const KUBE_PROXY_CLIENT: LeafFiles = LeafFiles {
+    certificate: node_files::KUBE_PROXY_CLIENT_CERTIFICATE,
+    key: node_files::KUBE_PROXY_CLIENT_KEY,
+};
+
 /// Requests a node's certificates from the running control plane and writes them to a directory.
 pub(crate) async fn node_credentials(
     paths: &StatePaths,
@@ -91,7 +107,7 @@ pub(crate) async fn node_credentials(
 
     let internal_bundle = paths.trust().join(Authority::Internal.bundle());
     let client = AuthorityClient::new(&authority_url(&plan), &token_file, internal_bundle);
-    let issued = certificates(&client, &caller.instance).await;
+    let issued = issue_certificates(&client, &caller.instance).await;
     // The token is revoked whether or not the certificates were issued.
     enrollment.revoke()?;
     let mut contents = issued?;
@@ -190,55 +206,43 @@ pub(crate) fn authority_url(plan: &Plan) -> String {
 
 /// Requests the node's three certificates. Returns the name and content of each certificate and key
 /// file.
-async fn certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(String, Vec<u8>)>> {
+async fn issue_certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(String, Vec<u8>)>> {
     let mut contents = Vec::new();
-    for (profile, certificate, key) in [
-        (Profile::NodeClient, node_files::KUBELET_CLIENT_CERTIFICATE, node_files::KUBELET_CLIENT_KEY),
-        (Profile::NodeServing, node_files::KUBELET_SERVING_CERTIFICATE, node_files::KUBELET_SERVING_KEY),
-        (
-            Profile::KubeProxyClient,
-            node_files::KUBE_PROXY_CLIENT_CERTIFICATE,
-            node_files::KUBE_PROXY_CLIENT_KEY,
-        ),
+    for (profile, files) in [
+        (Profile::NodeClient, KUBELET_CLIENT),
+        (Profile::NodeServing, KUBELET_SERVING),
+        (Profile::KubeProxyClient, KUBE_PROXY_CLIENT),
     ] {
         let leaf = client.issue(profile).await.with_context(|| {
             format!(
                 "cannot get the {profile} certificate for {node}; check that the control plane is running"
             )
         })?;
-        contents.push((certificate.to_owned(), leaf.certificate_pem.into_bytes()));
-        contents.push((key.to_owned(), portable_key(leaf.key_pem.as_bytes())));
+        contents.push((files.certificate.to_owned(), leaf.certificate_pem.into_bytes()));
+        contents.push((files.key.to_owned(), portable_key(leaf.key_pem.as_bytes())));
     }
     Ok(contents)
 }
 
 /// Returns the file name and content of the kubeconfigs for the kubelet and for kube-proxy.
 fn kubeconfigs(name: &ClusterName, server: &str, node: &str) -> [(String, Vec<u8>); 2] {
-    let render = |user: &str, certificate: &str, key: &str| {
-        let paths = CredentialPaths {
-            certificate_authority: Path::new(node_files::CLUSTER_AUTHORITY),
-            client_certificate: Path::new(certificate),
-            client_key: Path::new(key),
-        };
-        let server = pki_certificates::kubeconfig::Server { url: server, name: None };
-        pki_certificates::kubeconfig::render_with_files(name.as_str(), server, user, &paths).into_bytes()
-    };
-
-    let kubelet = render(
-        &format!("{}{node}", identities::NODE_USER_PREFIX),
-        node_files::KUBELET_CLIENT_CERTIFICATE,
-        node_files::KUBELET_CLIENT_KEY,
-    );
-    let kube_proxy = render(
-        identities::KUBE_PROXY_USER,
-        node_files::KUBE_PROXY_CLIENT_CERTIFICATE,
-        node_files::KUBE_PROXY_CLIENT_KEY,
-    );
-
+    let node_user = format!("{}{node}", identities::NODE_USER_PREFIX);
+    let kubelet = render_kubeconfig(name, server, &node_user, KUBELET_CLIENT);
+    let kube_proxy = render_kubeconfig(name, server, identities::KUBE_PROXY_USER, KUBE_PROXY_CLIENT);
     [
         (node_files::KUBELET_KUBECONFIG.to_owned(), kubelet),
         (node_files::KUBE_PROXY_KUBECONFIG.to_owned(), kube_proxy),
     ]
+}
+
+fn render_kubeconfig(name: &ClusterName, url: &str, user: &str, files: LeafFiles) -> Vec<u8> {
+    let paths = CredentialPaths {
+        certificate_authority: Path::new(node_files::CLUSTER_AUTHORITY),
+        client_certificate: Path::new(files.certificate),
+        client_key: Path::new(files.key),
+    };
+    let server = pki_certificates::kubeconfig::Server { url, name: None };
+    pki_certificates::kubeconfig::render_with_files(name.as_str(), server, user, &paths).into_bytes()
 }
 
 #[cfg(test)]

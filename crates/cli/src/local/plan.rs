@@ -81,26 +81,39 @@ pub(crate) fn stop_timeout(stage: ShutdownStage) -> Duration {
     Duration::from_secs(seconds + MARGIN)
 }
 
-/// Returns the `maxShutdownDelay` and the `shutdownTimeout` of a component: the user's values, or
-/// else the defaults for one machine. A delay of `None` leaves the choice to the supervisor.
-pub(crate) fn shutdown_timings(config: &Config, component: Component) -> (Option<Duration>, Duration) {
+/// How long a supervisor may take to stop its child.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ShutdownTimings {
+    /// `maxShutdownDelay`. `None` leaves the choice to the supervisor.
+    pub(crate) delay: Option<Duration>,
+    /// `shutdownTimeout`.
+    pub(crate) timeout: Duration,
+}
+
+/// Returns the timings of a component: the user's values, or else the defaults for one machine.
+pub(crate) fn shutdown_timings(config: &Config, component: Component) -> ShutdownTimings {
     let given = config.supervision(component);
-    let (default_delay, default_timeout) = match component {
-        Component::Etcd => {
-            (Some(Duration::from_secs(ETCD_MAX_SHUTDOWN_DELAY)), Duration::from_secs(ETCD_SHUTDOWN_TIMEOUT))
+    let default = match component {
+        Component::Etcd => ShutdownTimings {
+            delay: Some(Duration::from_secs(ETCD_MAX_SHUTDOWN_DELAY)),
+            timeout: Duration::from_secs(ETCD_SHUTDOWN_TIMEOUT),
+        },
+        Component::KubeApiserver => {
+            ShutdownTimings { delay: None, timeout: api_server_shutdown_timeout(config) }
         }
-        Component::KubeApiserver => (None, api_server_shutdown_timeout(config)),
         // The controllers. Only their leader delays its shutdown.
-        _ if component.has_child() => {
-            (given.leader_shutdown_delay.map(|it| it.0), Duration::from_secs(CONTROLLER_SHUTDOWN_TIMEOUT))
-        }
+        _ if component.has_child() => ShutdownTimings {
+            delay: given.leader_shutdown_delay.map(|it| it.0),
+            timeout: Duration::from_secs(CONTROLLER_SHUTDOWN_TIMEOUT),
+        },
         // A service has no child process to wait for.
-        _ => (None, Duration::ZERO),
+        _ => ShutdownTimings { delay: None, timeout: Duration::ZERO },
     };
 
-    let delay = given.max_shutdown_delay.map(|it| it.0).or(default_delay);
-    let timeout = given.shutdown_timeout.map_or(default_timeout, |it| it.0);
-    (delay, timeout)
+    ShutdownTimings {
+        delay: given.max_shutdown_delay.map(|it| it.0).or(default.delay),
+        timeout: given.shutdown_timeout.map_or(default.timeout, |it| it.0),
+    }
 }
 
 /// Returns the time that kube-apiserver needs for its shutdown delay, and then to drain its watches.
@@ -214,7 +227,7 @@ fn instance(
         arguments.extend(["--".to_owned(), child.display().to_string()]);
     }
 
-    let (delay, timeout) = shutdown_timings(settings.config(), component);
+    let ShutdownTimings { delay, timeout } = shutdown_timings(settings.config(), component);
     let longest_shutdown = delay.unwrap_or_default() + timeout + Duration::from_secs(MARGIN);
     Instance {
         program: supervisors.join(component.supervisor()),

@@ -133,17 +133,19 @@ fn has_open(pid: u32, sockets: &[String]) -> bool {
         .any(|target| sockets.iter().any(|socket| target.as_os_str() == socket.as_str()))
 }
 
-/// Finds the inodes of the sockets that listen on a port in `/proc/net/tcp`. Column 2 is the local
-/// address in hexadecimal, column 4 is the state (0A means listening), and column 10 is the inode.
+/// Finds the inodes of the sockets that listen on a port in a table like `/proc/net/tcp`.
 fn listening_inodes(table: &str, port: u16) -> Vec<String> {
+    // The columns `local_address`, `st` and `inode`. Addresses and states are hexadecimal.
+    const LOCAL_ADDRESS: usize = 1;
+    const STATE: usize = 3;
+    const INODE: usize = 9;
+    const LISTENING: &str = "0A";
+
     let suffix = format!(":{port:04X}");
-    table
-        .lines()
-        .skip(1)
-        .map(|line| line.split_whitespace().collect::<Vec<_>>())
-        .filter(|columns| columns.get(1).is_some_and(|local| local.ends_with(&suffix)))
-        .filter(|columns| columns.get(3) == Some(&"0A"))
-        .filter_map(|columns| columns.get(9).map(|inode| (*inode).to_owned()))
+    let rows = table.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
+    rows.filter(|row| row.get(LOCAL_ADDRESS).is_some_and(|address| address.ends_with(&suffix)))
+        .filter(|row| row.get(STATE) == Some(&LISTENING))
+        .filter_map(|row| row.get(INODE).map(|inode| (*inode).to_owned()))
         .collect()
 }
 

@@ -61,6 +61,14 @@ pub(crate) struct Prepared {
     pub(crate) ports: Option<Reservation>,
 }
 
+/// How far a start has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Starting,
+    /// All instances have been ready.
+    Ready,
+}
+
 /// Validates the values, and returns those that a start would save, as YAML. Contacts and writes nothing.
 pub(crate) async fn dry_run(request: &UpRequest) -> Result<String> {
     let recorded = find_manifest(&request.paths, &request.name)?;
@@ -76,7 +84,10 @@ pub(crate) async fn dry_run(request: &UpRequest) -> Result<String> {
 /// `up --detach` calls this first, so that errors, warnings and download progress reach the terminal.
 pub(crate) async fn validate_and_download(request: &UpRequest) -> Result<()> {
     let recorded = find_manifest(&request.paths, &request.name)?;
-    let settings = resolve_settings(request, recorded.as_ref()).await?;
+    let values = merged_values(request, recorded.as_ref()).await?;
+    let components = select_or_download_binaries(request, &values, recorded.as_ref()).await?;
+    let settings = Settings { values, components };
+
     print_notices(request, &settings.values, recorded.is_some())?;
     Box::pin(warn_if_untested(&settings)).await;
     if recorded.is_none() {
@@ -117,7 +128,7 @@ fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(
 
 /// Prints a warning if `allowUntestedKubernetes` lets an untested version run.
 async fn warn_if_untested(settings: &Settings) {
-    // An error is ignored here, because `checked_settings` reports unusable binaries.
+    // An error is ignored here, because `prepare_settings` reports unusable binaries.
     if settings.config().allow_untested_kubernetes
         && let Ok(version) = check_components(settings).await
         && !version.is_tested()
@@ -132,20 +143,20 @@ async fn warn_if_untested(settings: &Settings) {
 pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepared> {
     // Invalid values or binaries must not leave a state directory behind.
     let recorded = find_manifest(&request.paths, &request.name)?;
-    let mut settings = checked_settings(&request, recorded.as_ref()).await?;
+    let mut settings = prepare_settings(&request, recorded.as_ref()).await?;
 
     let mut directory = StateDirectory::open_or_create(request.paths.clone(), &request.name)?;
     let previous = directory.manifest().cloned();
     if previous != recorded {
         // Another command changed the manifest before this one took the lock.
-        settings = checked_settings(&request, previous.as_ref()).await?;
+        settings = prepare_settings(&request, previous.as_ref()).await?;
     }
     print_notices(&request, &settings.values, previous.is_some())?;
     Box::pin(warn_if_untested(&settings)).await;
 
     let paths = request.paths;
     create_directories(&paths)?;
-    write_own_pid_file(&paths, false);
+    write_own_pid_file(&paths, Progress::Starting);
     leftovers::stop(&leftovers::find(&paths), &paths, |line| display.message(line)).await;
 
     let (mut manifest, ports) = manifest_with_ports(&directory, request.name, settings)?;
@@ -209,7 +220,7 @@ fn merge(request: &UpRequest, earlier: Option<&Values>) -> Result<Document> {
 
 /// Checks `kubernetesVersion`, if it is set, and that it can emulate `emulatedVersion`.
 fn check_requested_version(values: &Values) -> Result<(), ConfigError> {
-    let Some(release) = release(&values.saved)? else { return Ok(()) };
+    let Some(release) = release_in(&values.saved)? else { return Ok(()) };
     let version =
         KubernetesVersion::parse(&release.kubernetes()).map_err(|error| ConfigError::new(VERSION, error))?;
     check_tested(version, values)?;
@@ -249,7 +260,7 @@ fn check_change(values: &Values, earlier: &Values, paths: &StatePaths) -> Result
 }
 
 /// Returns `kubernetesVersion`, if the user has set it.
-fn release(values: &Document) -> Result<Option<Release>, ConfigError> {
+fn release_in(values: &Document) -> Result<Option<Release>, ConfigError> {
     values.get(VERSION).and_then(Value::as_str).map(|text| parse(VERSION, text)).transpose()
 }
 
@@ -261,18 +272,21 @@ fn check_tested(version: KubernetesVersion, values: &Values) -> Result<(), Confi
     ensure(version.is_tested() || values.config.allow_untested_kubernetes, VERSION, problem)
 }
 
-/// Validates the values, and then selects the binaries and downloads the missing ones.
-async fn resolve_settings(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Settings> {
-    let values = merged_values(request, recorded).await?;
-    let requested = release(&request.values)?;
+/// Returns the directory of the upstream binaries: the given one, the one in use, or a download.
+async fn select_or_download_binaries(
+    request: &UpRequest,
+    values: &Values,
+    recorded: Option<&Manifest>,
+) -> Result<PathBuf> {
+    let requested = release_in(&request.values)?;
 
     if let Some(components) = &request.components {
-        return Ok(Settings { values, components: absolute(components.clone()) });
+        return Ok(absolute(components.clone()));
     }
     if let Some(known) = recorded
         && keeps_binaries(&known.settings, requested)
     {
-        return Ok(Settings { values, components: absolute(known.settings.components.clone()) });
+        return Ok(absolute(known.settings.components.clone()));
     }
 
     let mut release = requested.unwrap_or_default();
@@ -289,25 +303,26 @@ async fn resolve_settings(request: &UpRequest, recorded: Option<&Manifest>) -> R
         report: print_stderr,
     };
     Box::pin(download.run()).await?;
-    Ok(Settings { values, components: download.directory() })
+    Ok(download.directory())
 }
 
 /// Returns whether an existing control plane keeps its binaries. It does unless the user requests
 /// another release, or requests the saved release after its directory has disappeared.
 fn keeps_binaries(known: &Settings, requested: Option<Release>) -> bool {
-    requested.is_none() || (release(&known.values.saved) == Ok(requested) && known.components.is_dir())
+    requested.is_none() || (release_in(&known.values.saved) == Ok(requested) && known.components.is_dir())
 }
 
-/// Resolves the settings and checks the binaries against the version skew policy.
-///
-/// The API server supervisors repeat this check. Doing it here reports the error before anything
-/// starts. Only the etcd supervisors can check etcd's version against its data.
-async fn checked_settings(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Settings> {
-    let settings = resolve_settings(request, recorded).await?;
+/// Merges the values, downloads the missing binaries, and checks both as well as a new backup
+/// store.
+async fn prepare_settings(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Settings> {
+    let values = merged_values(request, recorded).await?;
+    let components = select_or_download_binaries(request, &values, recorded).await?;
+    let settings = Settings { values, components };
+
     let version = check_components(&settings).await?;
     check_tested(version, &settings.values)?;
 
-    if let Some(requested) = release(&settings.values.saved)? {
+    if let Some(requested) = release_in(&settings.values.saved)? {
         let problem = format!(
             "{} has Kubernetes {version}; use other binaries, or set this key to null",
             settings.components.display()
@@ -323,22 +338,37 @@ async fn checked_settings(request: &UpRequest, recorded: Option<&Manifest>) -> R
         Box::pin(stores::check_backup(settings.config(), request.paths.root())).await?;
     }
 
+    check_skew(&request.paths, &settings, version, recorded).await?;
+    Ok(settings)
+}
+
+/// Checks `version`, that of the API server binary, against the version skew policy.
+///
+/// The API server supervisors repeat this check. Doing it here reports the error before anything
+/// starts. Only the etcd supervisors can check etcd's version against its data.
+async fn check_skew(
+    paths: &StatePaths,
+    settings: &Settings,
+    version: KubernetesVersion,
+    recorded: Option<&Manifest>,
+) -> Result<()> {
     let last_version = match recorded {
-        Some(_) => VersionRecord::file(request.paths.version_record()).read().await?,
+        Some(_) => VersionRecord::file(paths.version_record()).read().await?,
         // A record without a manifest is left over from an interrupted purge.
         None => None,
     };
     // No API server runs yet, so there are no peers to compare with.
     match supervisor_flags::skew::api_server(version, last_version, &[]) {
-        SkewCheck::Allowed => Ok(settings),
+        SkewCheck::Allowed => Ok(()),
         SkewCheck::Wait(reason) | SkewCheck::Rejected(reason) => {
             bail!("cannot use the binaries in {}: {reason}", settings.components.display())
         }
     }
 }
 
-/// Records that this process runs the control plane, and whether all instances have been ready.
-pub(crate) fn write_own_pid_file(paths: &StatePaths, ready: bool) {
+/// Records that this process runs the control plane.
+pub(crate) fn write_own_pid_file(paths: &StatePaths, progress: Progress) {
+    let ready = progress == Progress::Ready;
     let restarts = 0;
     if let Err(error) = PidFile::record(ProcessIdentity::own(), restarts, ready, paths, SELF) {
         let error = base_telemetry::error_chain(&*error);
@@ -452,11 +482,11 @@ mod tests {
         }
 
         let mut request = request(parent.path(), 1);
-        let error = checked_settings(&request, None).await.unwrap_err().to_string();
+        let error = prepare_settings(&request, None).await.unwrap_err().to_string();
         assert!(error.contains("1.99.0") && error.ends_with("allowUntestedKubernetes=true"), "{error}");
 
         request.values.set("allowUntestedKubernetes", true);
-        checked_settings(&request, None).await.unwrap();
+        prepare_settings(&request, None).await.unwrap();
     }
 
     #[tokio::test]
@@ -464,9 +494,9 @@ mod tests {
         let parent = TempDir::new().unwrap();
         components(&parent.path().join("components"), "");
         let mut request = request(parent.path(), 3);
-        checked_settings(&request, Some(&Manifest::with_values("kubernetesVersion: 1.36.3"))).await.unwrap();
+        prepare_settings(&request, Some(&Manifest::with_values("kubernetesVersion: 1.36.3"))).await.unwrap();
         request.values.set(VERSION, "1.36.3");
-        let error = checked_settings(&request, None).await.unwrap_err().to_string();
+        let error = prepare_settings(&request, None).await.unwrap_err().to_string();
         assert!(error.starts_with(VERSION) && error.contains("has Kubernetes 1.37.2"), "{error}");
     }
 

@@ -44,7 +44,9 @@ pub(crate) async fn probe_until_hung(instance: &Instance, client: &HealthClient,
             }
         });
 
-        if liveness.is_hung_after(alive, began.elapsed()) {
+        let now = began.elapsed();
+        liveness.observe(alive, now);
+        if liveness.is_hung(now) {
             return format!("{url}/livez has failed for {FAILING_FOR:?}");
         }
         base_wait::next_tick(if has_started { instance.probe_interval } else { NOT_READY_INTERVAL }).await;

@@ -25,12 +25,21 @@ impl Default for RestartPolicy {
     }
 }
 
+/// A run of a supervisor that has ended.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Run {
+    pub(crate) uptime: Duration,
+    /// Whether the instance was ready when it exited.
+    pub(crate) was_ready: bool,
+    /// Whether the cause of the exit was external, such as an operator or the OOM killer.
+    pub(crate) from_outside: bool,
+}
+
 impl RestartPolicy {
-    /// Returns the delay before the next start, given the length and outcome of the last run.
-    /// `from_outside` means that an operator or the OOM killer, for example, has ended it.
-    pub(crate) fn delay_after(&mut self, uptime: Duration, was_ready: bool, from_outside: bool) -> Duration {
-        let was_healthy = was_ready || uptime >= STABLE_RUN;
-        let was_interrupted = from_outside && uptime >= MIN_RUN;
+    /// Advances or resets the backoff, and returns the delay before the next start.
+    pub(crate) fn delay_after(&mut self, run: Run) -> Duration {
+        let was_healthy = run.was_ready || run.uptime >= STABLE_RUN;
+        let was_interrupted = run.from_outside && run.uptime >= MIN_RUN;
         if was_healthy || was_interrupted {
             self.next = INITIAL_DELAY;
         }
@@ -55,14 +64,19 @@ const FAILURES: u32 = 3;
 pub(crate) const FAILING_FOR: Duration = Duration::from_secs(30);
 
 impl LivenessPolicy {
-    /// Records a probe result and returns whether the process is hung. `now` must be monotonic.
-    pub(crate) fn is_hung_after(&mut self, alive: bool, now: Duration) -> bool {
+    /// Records a probe result. `now` must be monotonic.
+    pub(crate) fn observe(&mut self, alive: bool, now: Duration) {
         if alive {
             *self = Self::default();
-            return false;
+        } else {
+            self.failures += 1;
+            self.failing_since.get_or_insert(now);
         }
-        self.failures += 1;
-        let since = *self.failing_since.get_or_insert(now);
+    }
+
+    /// Returns whether the probes have failed often enough, and for long enough.
+    pub(crate) fn is_hung(&self, now: Duration) -> bool {
+        let Some(since) = self.failing_since else { return false };
         self.failures >= FAILURES && now.saturating_sub(since) >= FAILING_FOR
     }
 }
@@ -73,38 +87,57 @@ mod tests {
 
     use super::*;
 
+    fn crashed_after(uptime: Duration) -> Run {
+        Run { uptime, was_ready: false, from_outside: false }
+    }
+
+    /// Records a probe result, and returns whether the process is hung.
+    fn probe(policy: &mut LivenessPolicy, alive: bool, now: Duration) -> bool {
+        policy.observe(alive, now);
+        policy.is_hung(now)
+    }
+
     #[test]
     fn delays_double_to_ten_seconds_and_reset_after_a_stable_run() {
         let mut policy = RestartPolicy::default();
         let delays: Vec<u64> = (0..8)
-            .map(|_| policy.delay_after(Duration::from_secs(1), false, false).as_millis() as u64)
+            .map(|_| policy.delay_after(crashed_after(Duration::from_secs(1))).as_millis() as u64)
             .collect();
         assert_eq!(delays, [200, 400, 800, 1600, 3200, 6400, 10_000, 10_000]);
-        assert_eq!(policy.delay_after(Duration::from_secs(60), false, false), INITIAL_DELAY);
-        assert_eq!(policy.delay_after(Duration::from_secs(59), false, false), INITIAL_DELAY * 2);
-        assert_eq!(policy.delay_after(Duration::from_secs(5), true, false), INITIAL_DELAY);
-        assert_eq!(policy.delay_after(Duration::from_secs(5), false, true), INITIAL_DELAY);
-        assert_eq!(policy.delay_after(Duration::from_millis(199), false, true), INITIAL_DELAY * 2);
+        assert_eq!(policy.delay_after(crashed_after(Duration::from_secs(60))), INITIAL_DELAY);
+        assert_eq!(policy.delay_after(crashed_after(Duration::from_secs(59))), INITIAL_DELAY * 2);
+        assert_eq!(
+            policy.delay_after(Run { was_ready: true, ..crashed_after(Duration::from_secs(5)) }),
+            INITIAL_DELAY
+        );
+        assert_eq!(
+            policy.delay_after(Run { from_outside: true, ..crashed_after(Duration::from_secs(5)) }),
+            INITIAL_DELAY
+        );
+        assert_eq!(
+            policy.delay_after(Run { from_outside: true, ..crashed_after(Duration::from_millis(199)) }),
+            INITIAL_DELAY * 2
+        );
     }
 
     #[test]
     fn thirty_seconds_of_failures_mean_hung_and_one_success_resets() {
         let mut policy = LivenessPolicy::default();
         for second in 0..30 {
-            assert!(!policy.is_hung_after(false, Duration::from_secs(second)));
+            assert!(!probe(&mut policy, false, Duration::from_secs(second)));
         }
-        assert!(!policy.is_hung_after(true, Duration::from_secs(30)));
+        assert!(!probe(&mut policy, true, Duration::from_secs(30)));
         for second in 31..61 {
-            assert!(!policy.is_hung_after(false, Duration::from_secs(second)));
+            assert!(!probe(&mut policy, false, Duration::from_secs(second)));
         }
-        assert!(policy.is_hung_after(false, Duration::from_secs(61)));
+        assert!(probe(&mut policy, false, Duration::from_secs(61)));
     }
 
     #[test]
     fn a_suspend_does_not_count_as_a_hang() {
         let mut policy = LivenessPolicy::default();
-        assert!(!policy.is_hung_after(false, Duration::from_secs(0)));
-        assert!(!policy.is_hung_after(false, Duration::from_secs(3600)));
+        assert!(!probe(&mut policy, false, Duration::from_secs(0)));
+        assert!(!probe(&mut policy, false, Duration::from_secs(3600)));
     }
 
     proptest! {
@@ -117,7 +150,7 @@ mod tests {
             for (alive, pause) in probes {
                 now += pause;
                 if alive { last_answer = now; }
-                let hung = policy.is_hung_after(alive, Duration::from_millis(now));
+                let hung = probe(&mut policy, alive, Duration::from_millis(now));
                 prop_assert!(!hung || now - last_answer >= 30_000);
                 if hung { break; }
             }

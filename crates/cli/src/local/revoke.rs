@@ -33,9 +33,9 @@ pub(crate) async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterN
     let current = PublishedGenerations::parse(&published).admin_kubeconfig.unwrap_or(FIRST_NUMBER);
     let number = next_number(current)?;
 
-    // `or` keeps the higher number of each key, so no other request is undone.
+    // `highest_with` keeps the higher number of each key, so no other request is undone.
     let requested = DesiredKeys { admin_kubeconfig: number, ..DesiredKeys::default() };
-    update_desired_keys(&paths.desired_keys(), |desired| desired.or(requested)).await?;
+    update_desired_keys(&paths.desired_keys(), |desired| desired.highest_with(requested)).await?;
 
     let deadline = Instant::now() + TIMEOUT;
     loop {

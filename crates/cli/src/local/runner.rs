@@ -16,7 +16,7 @@ use crate::local::paths::StatePaths;
 use crate::local::pid_file::PidFile;
 use crate::local::plan::Instance;
 use crate::local::probes::probe_until_hung;
-use crate::local::restart_policy::RestartPolicy;
+use crate::local::restart_policy::{RestartPolicy, Run};
 use crate::local::views::{Process, Views};
 
 /// The state that the runners of all instances share.
@@ -63,7 +63,7 @@ pub(crate) async fn run(instance: Rc<Instance>, context: RunnerContext, stop: St
             break;
         }
 
-        let delay = policy.delay_after(started.elapsed(), was_ready, from_outside);
+        let delay = policy.delay_after(Run { uptime: started.elapsed(), was_ready, from_outside });
         let pause = base_telemetry::seconds(delay);
         // `pilothouse restore` writes the fence file, and then kills the API servers and the
         // controllers.

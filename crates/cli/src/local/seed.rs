@@ -94,7 +94,7 @@ async fn restore_backup(
 
     let mut restore = Restore::plan(&source).await.context(CANNOT_RESTORE)?;
     restore
-        .check_destination(manifest.name.as_str(), backup.as_ref(), &config.accepted_changes)
+        .prepare_for(manifest.name.as_str(), backup.as_ref(), &config.accepted_changes)
         .await
         .context(CANNOT_RESTORE)?;
 

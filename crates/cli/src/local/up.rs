@@ -20,8 +20,9 @@ use crate::local::paths::{SELF, StatePaths};
 use crate::local::pid_file::PidFile;
 use crate::local::plan::{Instance, LOOPBACK, Plan, SHUTDOWN_STAGES};
 use crate::local::ports::PortUse;
-use crate::local::prepare::{Prepared, write_own_pid_file};
+use crate::local::prepare::{Prepared, Progress, write_own_pid_file};
 use crate::local::runner::{self, RunnerContext, Stop};
+use crate::local::state_directory::StateDirectory;
 use crate::local::views::Views;
 use crate::local::{admin_kubeconfig, caller_tokens, log_files, shell, status};
 
@@ -57,9 +58,9 @@ pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Disp
     let context =
         RunnerContext { paths: paths.clone(), views: views.clone(), client: status::health_client()? };
     let running: Vec<Running> = plan.instances.iter().map(|instance| start(instance, &context)).collect();
-    let (written, mut kubeconfig_written) = watch::channel(false);
+    let (kubeconfig_sender, mut kubeconfig_written) = watch::channel(false);
     let plan = Rc::new(plan);
-    start_tasks(&plan, &paths, &manifest.name, written, &mut tasks);
+    start_tasks(&plan, &paths, &manifest.name, kubeconfig_sender, &mut tasks);
 
     let mut changes = views.changes();
     let mut announced_ready = false;
@@ -67,7 +68,7 @@ pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Disp
         display.show(rows(&plan, &views));
         if !announced_ready && views.all_ready() && *kubeconfig_written.borrow_and_update() {
             announced_ready = true;
-            write_own_pid_file(&paths, true);
+            write_own_pid_file(&paths, Progress::Ready);
             display.message(&shell::ready_message(&manifest, &paths));
         }
         if !announced_ready && let Some(instance) = views.config_rejected() {
@@ -91,7 +92,19 @@ pub(crate) async fn up(prepared: Prepared, signals: &Signals, display: &mut Disp
     tasks.shutdown().await;
     PidFile::remove(&paths, SELF);
 
-    let Some(Rejected { instance, message }) = rejected else { return Ok(()) };
+    match rejected {
+        Some(rejected) => revert_values_and_fail(rejected, &mut directory, previous),
+        None => Ok(()),
+    }
+}
+
+/// Saves the `previous` manifest again, if there is one, and returns the rejection as an error.
+fn revert_values_and_fail(
+    rejected: Rejected,
+    directory: &mut StateDirectory,
+    previous: Option<Manifest>,
+) -> Result<()> {
+    let Rejected { instance, message } = rejected;
     let saved_values_note = match previous {
         Some(previous) => {
             directory.record(previous)?;
@@ -268,11 +281,14 @@ fn rows(plan: &Plan, views: &Views) -> Vec<Row> {
 
 /// The number of log lines to show if a supervisor left no termination message.
 const LAST_LINES: usize = 8;
+/// Largest termination message.
+const MAX_MESSAGE_BYTES: u64 = 64 * 1024;
 
 /// Returns a supervisor's termination message, or else the end of its log.
 fn error_message(paths: &StatePaths, views: &Views, instance: &str) -> String {
-    let message = base_fs::read_limited(&paths.termination_message(instance), 64 * 1024).unwrap_or_default();
-    let message = String::from_utf8_lossy(&message);
+    let bytes =
+        base_fs::read_limited(&paths.termination_message(instance), MAX_MESSAGE_BYTES).unwrap_or_default();
+    let message = String::from_utf8_lossy(&bytes);
     if message.trim().is_empty() {
         let begins_at = views.view(instance).map_or(0, |view| view.log_begins_at);
         log_files::tail(&paths.log(instance), begins_at, LAST_LINES)

@@ -101,18 +101,16 @@ impl Values {
     pub(crate) fn check_change(&self, earlier: &Self, remedy: &str) -> Result<(), ConfigError> {
         let new = &self.config;
         let old = &earlier.config;
-        let immutable = |is_kept, key, created: Value| {
-            let problem =
-                format!("this control plane was created with {created}, which cannot be changed; {remedy}");
-            ensure(is_kept, key, problem)
-        };
 
         // The endpoints of an external etcd may change, but not whether etcd is external. Its key
         // prefix is left to the API servers' check, because it may be corrected until they have
         // used it.
         let keeps_kind = new.etcd.external.is_enabled() == old.etcd.external.is_enabled();
-        immutable(keeps_kind, "etcd.external.endpoints", json!(old.etcd.external.endpoints))?;
-        immutable(new.etcd.replicas == old.etcd.replicas, "etcd.replicas", json!(old.etcd.replicas))
+        let problem = immutable(&json!(old.etcd.external.endpoints), remedy);
+        ensure(keeps_kind, "etcd.external.endpoints", problem)?;
+
+        let problem = immutable(&json!(old.etcd.replicas), remedy);
+        ensure(new.etcd.replicas == old.etcd.replicas, "etcd.replicas", problem)
     }
 
     /// Returns the number of instances of a component.
@@ -185,16 +183,23 @@ impl Values {
     }
 }
 
+/// Words the rejection of a change to a key whose first value was `created`.
+fn immutable(created: &Value, remedy: &str) -> String {
+    format!("this control plane was created with {created}, which cannot be changed; {remedy}")
+}
+
 /// Parses `apiServer.externalAddresses`. An address without a port gets that of the API.
 fn external_addresses(config: &Config) -> Result<Vec<HostPort>, ConfigError> {
     let port = config.api_server.service.port;
-    let addresses = config.api_server.external_addresses.iter();
-    addresses
-        .map(|address| match format!("{address}:{port}").parse::<HostPort>() {
-            Ok(with_port) => Ok(with_port),
-            Err(_) => parse("apiServer.externalAddresses", address),
-        })
-        .collect()
+    config.api_server.external_addresses.iter().map(|address| with_default_port(address, port)).collect()
+}
+
+fn with_default_port(address: &str, port: u16) -> Result<HostPort, ConfigError> {
+    match format!("{address}:{port}").parse() {
+        Ok(with_port) => Ok(with_port),
+        // The address has a port already, or is invalid.
+        Err(_) => parse("apiServer.externalAddresses", address),
+    }
 }
 
 /// Adds the defaults that differ from the chart's.
@@ -229,13 +234,22 @@ pub(crate) fn make_paths_absolute(values: &mut Document, base: &Path) {
         values.set(ETCD_CLIENT, directory.to_string_lossy());
     }
 
+    make_manifest_directories_absolute(values, base);
+    make_section_paths_absolute(values, base);
+}
+
+/// Resolves the `directory` of each entry of `manifests`.
+fn make_manifest_directories_absolute(values: &mut Document, base: &Path) {
     let sources = values.0.get_mut("manifests").and_then(Value::as_array_mut).into_iter().flatten();
     for directory in sources.filter_map(|it| it.get_mut("directory")) {
         if let Value::String(path) = directory {
             *path = base.join(&*path).to_string_lossy().into_owned();
         }
     }
+}
 
+/// Resolves each key `section.name` for which [`is_path`] holds.
+fn make_section_paths_absolute(values: &mut Document, base: &Path) {
     for (section, keys) in &mut values.0 {
         for (name, value) in keys.as_object_mut().into_iter().flatten() {
             if let Some(text) = value.as_str()
@@ -282,6 +296,7 @@ fn check_keys(mut values: Document) -> Result<(), ConfigError> {
     values.remove(ADVERTISED);
     let has_etcd_client = values.remove(ETCD_CLIENT).is_some_and(|it| !it.is_null());
 
+    // `ETCD_CLIENT` still counts as set, because `etcd.external.secretName` requires it.
     let has = |key: &str| is_set(&values, &defaults, key) || (key == ETCD_CLIENT && has_etcd_client);
     ensure(
         !has_etcd_client || has("etcd.external.endpoints"),

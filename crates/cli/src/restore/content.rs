@@ -36,6 +36,14 @@ enum Effect {
     Recreated,
 }
 
+/// The number of objects of one resource, by their [`Effect`].
+#[derive(Debug, Default)]
+struct Counts {
+    deleted: usize,
+    reverted: usize,
+    recreated: usize,
+}
+
 /// Compares the restored data with the running cluster. Call [`Self::add_current`] for all current
 /// objects, then [`Self::add_restored`] for all restored ones, and then [`Self::finish`].
 pub(super) struct Content {
@@ -73,8 +81,8 @@ pub(super) struct Report {
     returning_kms_keys: Vec<String>,
     /// The KMS keys that the running cluster uses, and that the KMS is known to have.
     pub(super) undo_kms_keys: Vec<String>,
-    /// The number of objects of each resource, indexed by [`Effect`].
-    counts: BTreeMap<String, [usize; 3]>,
+    /// The differences, by resource.
+    counts: BTreeMap<String, Counts>,
     /// The objects of the [`NAMED`] resources that the restore deletes or recreates.
     names: BTreeMap<(Effect, String), Vec<String>>,
 }
@@ -148,7 +156,7 @@ impl Content {
         self.report.needing_rotation += usize::from(self.needs_rotation(&resource, &stored));
 
         let plain = decrypted.as_ref().unwrap_or(value);
-        self.compare_with_current(resource, key, plain);
+        self.record_difference(resource, key, plain);
         if self.restored.keys().path(key) == Some(KUBEADM_CONFIG.as_bytes()) {
             self.report.kubeadm_config = Some(plain.clone());
         }
@@ -162,7 +170,7 @@ impl Content {
     }
 
     /// Reports a restored object that the running cluster lacks, or has with another content.
-    fn compare_with_current(&mut self, resource: String, key: &[u8], plain: &[u8]) {
+    fn record_difference(&mut self, resource: String, key: &[u8], plain: &[u8]) {
         match self.unmatched.remove(key) {
             None => self.report.add(resource, key, Effect::Recreated),
             Some(hash) if hash[..] != Sha256::digest(plain)[..] => {
@@ -234,7 +242,12 @@ impl Report {
             self.names.entry((effect, resource.clone())).or_default().push(name);
         }
         if !TRANSIENT.contains(&resource.as_str()) {
-            self.counts.entry(resource).or_default()[effect as usize] += 1;
+            let counts = self.counts.entry(resource).or_default();
+            match effect {
+                Effect::Deleted => counts.deleted += 1,
+                Effect::Reverted => counts.reverted += 1,
+                Effect::Recreated => counts.recreated += 1,
+            }
         }
     }
 
@@ -267,7 +280,7 @@ impl fmt::Display for Report {
         }
 
         writeln!(formatter, "DELETE  REVERT  RECREATE  RESOURCE")?;
-        for (resource, [deleted, reverted, recreated]) in &self.counts {
+        for (resource, Counts { deleted, reverted, recreated }) in &self.counts {
             writeln!(formatter, "{deleted:>6}  {reverted:>6}  {recreated:>8}  {resource}")?;
         }
 

@@ -79,7 +79,7 @@ pub(super) struct Prepared {
 /// The etcd members that have responded to [`sync_members`]. There is at least one.
 pub(super) struct SyncedMembers {
     /// The lowest name. This member builds the copy, because a scale-down removes it last.
-    first: String,
+    builder: String,
     pub(super) states: Vec<MemberState>,
 }
 
@@ -89,11 +89,8 @@ pub(super) struct SyncedMembers {
 /// Fails if a member serves another restore, or if those that do not respond could form a quorum.
 pub(super) async fn sync_members(instances: &Instances<'_>) -> Result<SyncedMembers> {
     let running = instances.running(Component::Etcd).await?;
-    let sync = async |name: String| {
-        let (_, state) = instances.connect::<MemberState>(Component::Etcd, &name).await?;
-        anyhow::Ok((name, state))
-    };
-    let mut pending: FuturesUnordered<_> = running.into_iter().map(sync).collect();
+    let mut pending: FuturesUnordered<_> =
+        running.into_iter().map(|name| sync_member(instances, name)).collect();
 
     let mut names = Vec::new();
     let mut states = Vec::new();
@@ -118,8 +115,14 @@ pub(super) async fn sync_members(instances: &Instances<'_>) -> Result<SyncedMemb
     }
     majority?;
 
-    let first = names.into_iter().min().unwrap_or_default();
-    Ok(SyncedMembers { first, states })
+    let builder = names.into_iter().min().unwrap_or_default();
+    Ok(SyncedMembers { builder, states })
+}
+
+/// Connects to the etcd member `name`. Returns that name with the member's state.
+async fn sync_member(instances: &Instances<'_>, name: String) -> Result<(String, MemberState)> {
+    let (_, state) = instances.connect::<MemberState>(Component::Etcd, &name).await?;
+    Ok((name, state))
 }
 
 pub(super) async fn connect_backup(instances: &Instances<'_>) -> Result<Connection> {
@@ -147,10 +150,11 @@ pub(super) async fn prepare(
     let identity: Identity = String::from_utf8_lossy(&identity_text).parse().context(wrong_identity)?;
 
     let mut backup = connect_backup(instances).await?;
-    let SyncedMembers { first, states } = sync_members(instances).await?;
+    let SyncedMembers { builder, states } = sync_members(instances).await?;
     let SelectedState { timeline, target } = request.state.clone();
     let is_latest = target == backup::store::Target::Latest;
-    let serves = rules::check_members(&states, is_latest, request.discard_data)?;
+    rules::check_members(&states, is_latest, request.discard_data)?;
+    let serves = rules::serves(&states);
 
     // Opening the current keys also proves that the identity can undo the restore. Invalid base64
     // becomes an empty bundle, which fails to open.
@@ -159,7 +163,7 @@ pub(super) async fn prepare(
         .context(wrong_identity)?;
     let current = DataKeys::open(&current_bundle.keys, &identity)?;
 
-    let undo = if serves { check_undo(&mut backup, request).await? } else { Undo::Impossible };
+    let undo = if serves { flush_and_decide_undo(&mut backup, request).await? } else { Undo::Impossible };
 
     print_stderr("Reading the backup.");
     let (mut planned, encrypted_bundle) =
@@ -174,7 +178,7 @@ pub(super) async fn prepare(
 
     // A preview must not delete quarantined data to make space.
     let may_reclaim = request.confirmed;
-    let mut member = build_copy(instances, &mut backup, &first, &mut planned, may_reclaim).await?;
+    let mut member = build_copy(instances, &mut backup, &builder, &mut planned, may_reclaim).await?;
 
     let settings = instances.settings_record().await?;
     let config = Box::pin(instances.bootstrap_config()).await?;
@@ -189,7 +193,7 @@ pub(super) async fn prepare(
         content.current_kms_key = Box::pin(current_kms_key(control_plane)).await;
     }
 
-    let report = check_objects(&mut member, content, serves).await?;
+    let report = compare_and_reencrypt(&mut member, content, serves).await?;
     member.transfer::<()>(member::Request::Finish, &[]).await?;
 
     let mut differences = changed_settings(config.as_ref(), &settings, &report);
@@ -221,7 +225,7 @@ async fn current_kms_key(control_plane: &Target) -> Option<String> {
 
 /// Tries to store etcd's current revision. That shows whether an undo is possible, and makes the last
 /// seconds available as a target.
-async fn check_undo(backup: &mut Connection, request: &RestoreRequest) -> Result<Undo> {
+async fn flush_and_decide_undo(backup: &mut Connection, request: &RestoreRequest) -> Result<Undo> {
     print_stderr("Checking the backup.");
     let is_optional = request.discard_data || !request.confirmed;
     let stored = backup.flush(if is_optional { OPTIONAL_FLUSH_TIMEOUT } else { FLUSH_TIMEOUT }).await?;
@@ -254,22 +258,31 @@ async fn build_copy(
 
         print_stderr(&format!("Restoring a copy on the volume of {name}."));
         member.call::<()>(member::Request::Begin { transfer: planned.transfer.clone(), may_reclaim }).await?;
-        let Some(replacement) = copy(backup, &mut member).await? else { return Ok(member) };
+        let replacement = match copy(backup, &mut member).await? {
+            Copied::Completely => return Ok(member),
+            Copied::StartAgain(replacement) => replacement,
+        };
 
         print_stderr("An object in the backup is unreadable. Starting again with other objects.");
-        *planned = replacement;
+        *planned = *replacement;
     }
 }
 
+/// The result of [`copy`].
+enum Copied {
+    Completely,
+    /// An object in the backup is unreadable. etcd-backup has made this plan without it.
+    StartAgain(Box<Planned>),
+}
+
 /// Passes on the chunks of the snapshot and of the changes, including the empty one that ends each.
-/// Returns the new plan if the copy must start again.
-async fn copy(backup: &mut Connection, member: &mut Connection) -> Result<Option<Planned>> {
+async fn copy(backup: &mut Connection, member: &mut Connection) -> Result<Copied> {
     for request in [member::Request::Snapshot, member::Request::Apply] {
         let mut chunk = backup.transfer::<Chunk>(service::Request::Read, &[]).await?;
         loop {
             let data = match chunk {
                 (Chunk::Data, data) => data,
-                (Chunk::StartAgain(planned), _) => return Ok(Some(*planned)),
+                (Chunk::StartAgain(planned), _) => return Ok(Copied::StartAgain(planned)),
             };
 
             let write = member.transfer::<()>(&request, &data);
@@ -282,16 +295,22 @@ async fn copy(backup: &mut Connection, member: &mut Connection) -> Result<Option
             (_, chunk) = try_join(write, backup.transfer(service::Request::Read, &[])).await?;
         }
     }
-    Ok(None)
+    Ok(Copied::Completely)
 }
 
 /// Passes the current and the restored objects through `content`, and writes the objects that it
 /// has encrypted again to the copy. This runs in the command, so that etcd's Pods never see the
 /// keys.
-async fn check_objects(member: &mut Connection, mut content: Content, serves: bool) -> Result<Report> {
-    while serves && let Some(page) = read_page(member, member::Request::ReadCurrent).await? {
-        for object in &page {
-            content.add_current(object);
+async fn compare_and_reencrypt(
+    member: &mut Connection,
+    mut content: Content,
+    serves: bool,
+) -> Result<Report> {
+    if serves {
+        while let Some(page) = read_page(member, member::Request::ReadCurrent).await? {
+            for object in &page {
+                content.add_current(object);
+            }
         }
     }
 

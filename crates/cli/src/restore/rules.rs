@@ -66,6 +66,11 @@ fn all_respond(states: &[MemberState]) -> bool {
     states.len() >= members(states)
 }
 
+/// Returns whether etcd serves. If it does, its last write must be stored before the switch.
+pub(super) fn serves(states: &[MemberState]) -> bool {
+    states.iter().any(|state| state.serves)
+}
+
 /// Returns whether any member has data. A member that does not respond may have some.
 pub(super) fn may_have_data(states: &[MemberState]) -> bool {
     !all_respond(states) || states.iter().any(|state| state.has_data)
@@ -102,25 +107,22 @@ pub(super) fn check_restart(instance: &InstanceStatus) -> Result<(), Rejection> 
 
 /// Checks that the members' states allow the restore. `is_latest` means that the operator has
 /// selected no earlier state.
-///
-/// Returns whether etcd serves. If it does, its last write must be stored before the switch.
 pub(super) fn check_members(
     states: &[MemberState],
     is_latest: bool,
     discard_data: bool,
-) -> Result<bool, Rejection> {
+) -> Result<(), Rejection> {
     if states.iter().any(|state| state.version != states[0].version) {
         return Err(Rejection::MixedVersions);
     }
 
-    let serves = states.iter().any(|state| state.serves);
-    if serves && is_latest && !discard_data {
+    if serves(states) && is_latest && !discard_data {
         return Err(Rejection::NoTarget);
     }
-    if !serves && may_have_data(states) && !discard_data {
+    if !serves(states) && may_have_data(states) && !discard_data {
         return Err(Rejection::NewerData);
     }
-    Ok(serves)
+    Ok(())
 }
 
 /// Compares the version record of the restored state (`then`) with the current one (`now`).
@@ -188,7 +190,7 @@ mod tests {
 
             let others_are_a_quorum = members.len() - states.len() > members.len() / 2;
             prop_assert_eq!(check_majority(&states).is_err(), others_are_a_quorum);
-            if check_members(&states, is_latest, false) == Ok(false) {
+            if check_members(&states, is_latest, false).is_ok() && !serves(&states) {
                 prop_assert!(members.iter().all(|(_, has_data, _)| !has_data));
             }
         }

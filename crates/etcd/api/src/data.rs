@@ -15,6 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const PAGE: usize = 128;
 /// The shortest TTL with which a lease is granted. A lease must outlive the transaction that uses it.
 const MIN_TTL_SECONDS: u32 = 10;
+/// The lease ID of a key without a lease.
+const NO_LEASE: i64 = 0;
 
 impl MemberClient {
     /// Applies `changes` in one transaction. Leased keys get new leases with their full TTL.
@@ -70,14 +72,18 @@ impl ChangeReader {
         }
         let page = self.client.read_page(&mut self.scan).await?;
 
-        // Each lease is looked up once per page. The lease ID 0 means that a key has no lease.
-        let mut ttls = BTreeMap::from([(0, None)]);
+        // Each lease is looked up once per page.
+        let mut ttls = BTreeMap::new();
         let mut changes = Vec::new();
         for pair in page.kvs() {
-            let ttl = match ttls.entry(pair.lease()) {
-                Entry::Occupied(known) => *known.get(),
-                Entry::Vacant(unknown) => *unknown.insert(Some(self.ttl(pair.lease()).await?)),
-            };
+            let lease = pair.lease();
+            if lease != NO_LEASE
+                && let Entry::Vacant(entry) = ttls.entry(lease)
+            {
+                entry.insert(self.read_ttl(lease).await?);
+            }
+
+            let ttl = ttls.get(&lease).copied();
             changes.push(Change { key: pair.key().into(), value: Some(pair.value().into()), ttl });
         }
         Ok(if changes.is_empty() { None } else { Some(changes) })
@@ -85,7 +91,7 @@ impl ChangeReader {
 
     /// Returns the remaining seconds of a lease. An expired lease, for which etcd reports -1, has
     /// 0.
-    async fn ttl(&self, lease: i64) -> Result<u32, EtcdError> {
+    async fn read_ttl(&self, lease: i64) -> Result<u32, EtcdError> {
         let mut client = self.client.client.clone();
         let response =
             self.client.request(TIMEOUT, "read a lease", client.lease_time_to_live(lease, None)).await?;

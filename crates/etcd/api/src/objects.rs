@@ -27,7 +27,6 @@ impl MemberClient {
     /// Returns the key space that holds a Kubernetes cluster, if there is one. `likely` is tried first.
     /// After that, the first key of each top-level directory supplies the candidates.
     pub async fn find_key_space(&self, likely: &KeySpace) -> Result<Option<KeySpace>, EtcdError> {
-        let mut client = self.client.kv_client();
         let root = KeySpace::new("/");
         let mut candidates = vec![likely.clone()];
         let mut from = root.key("").into_bytes();
@@ -39,21 +38,24 @@ impl MemberClient {
                 }
             }
 
-            let first = GetOptions::new().with_range(root.end()).with_limit(1).with_keys_only();
-            let read = client.get(from, Some(first.with_serializable()));
-            let page = Box::pin(self.request(TIMEOUT, "read keys", read)).await?;
-            let Some(pair) = page.kvs().first() else { break };
-
-            candidates = KeySpace::candidates(pair.key());
-            // Continue after the key's top-level directory, which is the candidate after the root.
-            // If the key is in no directory, continue with the next possible key: itself and a zero
-            // byte.
-            from = match candidates.get(1) {
-                Some(directory) => directory.end(),
-                None => [pair.key(), &[0]].concat(),
+            let Some(key) = self.first_key(from, root.end()).await? else { break };
+            candidates = KeySpace::candidates(&key);
+            from = match candidates.as_slice() {
+                [_root, top_directory, ..] => top_directory.end(),
+                // The key is in no directory. The next possible key is itself and a zero byte.
+                _ => [key.as_slice(), &[0]].concat(),
             };
         }
         Ok(None)
+    }
+
+    /// Returns the member's first key in `from..end`. This needs no quorum.
+    async fn first_key(&self, from: Vec<u8>, end: Vec<u8>) -> Result<Option<Vec<u8>>, EtcdError> {
+        let mut client = self.client.kv_client();
+        let options = GetOptions::new().with_range(end).with_limit(1).with_keys_only();
+        let read = client.get(from, Some(options.with_serializable()));
+        let page = Box::pin(self.request(TIMEOUT, "read keys", read)).await?;
+        Ok(page.kvs().first().map(|pair| pair.key().to_vec()))
     }
 
     /// Calls `visit` with each key in `keys` and its value, in order. If `visit` returns `true`, the
@@ -94,7 +96,9 @@ impl MemberClient {
         let keys = inventory.keys().clone();
         let mut sampler = Sampler::new(listed);
         let add = |key: &[u8], value: &[u8]| {
-            inventory.add(key, value).is_some_and(|resource| sampler.has_enough(resource, value))
+            let Some(resource) = inventory.add(key, value) else { return false };
+            sampler.observe(resource, value);
+            sampler.has_enough()
         };
         self.read_objects(&keys, add).await
     }

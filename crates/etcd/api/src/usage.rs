@@ -17,6 +17,9 @@ const MAX_READ_OBJECTS: u64 = 20_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest name of a directory in a message.
 const MAX_NAME_LENGTH: usize = 100;
+const MIB: u64 = 1 << 20;
+/// The most resources that a message names.
+const MAX_NAMED_RESOURCES: usize = 3;
 
 /// The current objects of one resource, without their history.
 #[derive(Debug)]
@@ -27,6 +30,14 @@ struct ResourceUsage {
 }
 
 impl ResourceUsage {
+    fn empty(resource: Resource) -> Self {
+        Self { resource, objects: 0, bytes: 0 }
+    }
+
+    fn ends_before(&self, key: &[u8]) -> bool {
+        key >= self.resource.end.as_slice()
+    }
+
     /// Adds objects that were not read, with the average size of the others.
     fn extrapolate(&mut self, unread: u64) {
         let objects = self.objects + unread;
@@ -37,7 +48,7 @@ impl ResourceUsage {
 
 impl fmt::Display for ResourceUsage {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} ({} MiB in {} objects)", self.resource.name, self.bytes >> 20, self.objects)
+        write!(formatter, "{} ({} MiB in {} objects)", self.resource.name, self.bytes / MIB, self.objects)
     }
 }
 
@@ -55,14 +66,11 @@ impl MemberClient {
         while !scan.is_finished() {
             let page = self.read_page(&mut scan).await?;
             for pair in page.kvs() {
-                if let Some(ended) = current.take_if(|usage| pair.key() >= usage.resource.end.as_slice()) {
+                if let Some(ended) = current.take_if(|usage| usage.ends_before(pair.key())) {
                     keep_if_large(&mut largest, ended);
                 }
-                let usage = current.get_or_insert_with(|| ResourceUsage {
-                    resource: resource_of(&keys, pair.key()),
-                    objects: 0,
-                    bytes: 0,
-                });
+                let usage =
+                    current.get_or_insert_with(|| ResourceUsage::empty(resource_of(&keys, pair.key())));
                 usage.objects += 1;
                 usage.bytes += (pair.key().len() + pair.value().len()) as u64;
             }
@@ -71,7 +79,7 @@ impl MemberClient {
             if let Some(last) = page.kvs().last()
                 && let Some(mut usage) = current.take_if(|usage| usage.objects >= MAX_READ_OBJECTS)
             {
-                let unread = self.count(&[last.key(), &[0]].concat(), &usage.resource.end).await?;
+                let unread = self.count(&key_after(last.key()), &usage.resource.end).await?;
                 usage.extrapolate(unread);
                 scan.skip_to(usage.resource.end.clone());
                 keep_if_large(&mut largest, usage);
@@ -96,12 +104,17 @@ impl MemberClient {
     }
 }
 
+/// Returns the next possible key in etcd's order.
+fn key_after(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
 /// Adds `usage` if it has at least 1 MiB, and is among the three largest.
 fn keep_if_large(largest: &mut Vec<ResourceUsage>, usage: ResourceUsage) {
-    if usage.bytes >= 1 << 20 {
+    if usage.bytes >= MIB {
         largest.push(usage);
         largest.sort_by_key(|it| Reverse(it.bytes));
-        largest.truncate(3);
+        largest.truncate(MAX_NAMED_RESOURCES);
     }
 }
 
@@ -127,7 +140,7 @@ fn resource_of(keys: &KeySpace, key: &[u8]) -> Resource {
     }
 
     // This range holds only `key`.
-    Resource { name: "other keys".to_owned(), end: [key, &[0]].concat() }
+    Resource { name: "other keys".to_owned(), end: key_after(key) }
 }
 
 #[cfg(test)]

@@ -40,6 +40,9 @@ const MIN_API_SERVER_STREAMS: u32 = 5;
 /// The shortest pause between two scans for the largest resources.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 const FAILURE_CHECK: &str = "defragmentation";
+/// The member for which etcd raises CORRUPT if no majority of the listed members has the same data
+/// (`checkPeerHashes`). Once unresponsive members are back, it may name a real member as well.
+const NO_MAJORITY: MemberId = MemberId(0);
 const CORRUPT_WITHOUT_MAJORITY: &str = "CORRUPT; the members' data differs and etcd found no majority. Wait \
     until all members serve, then compare them with `etcdctl endpoint hashkv --cluster`. If a majority \
     agrees, delete the other volumes. If not, keep only the correct volume and run `etcd-supervisor \
@@ -118,6 +121,13 @@ struct SpaceManager<'a> {
     scan: Option<ResourceScan>,
 }
 
+/// A planned restart of a full etcd with a higher quota.
+#[derive(Clone, Copy)]
+struct QuotaRaise {
+    quota_bytes: u64,
+    restart: QuotaRestart,
+}
+
 /// A task that keeps naming the largest resources until it is dropped.
 struct ResourceScan {
     result: Rc<RefCell<Option<String>>>,
@@ -177,12 +187,12 @@ impl SpaceManager<'_> {
             Some(cached) => cached,
             None => etcd.status(REQUEST_TIMEOUT).await?,
         };
-        self.report_interruption(status.used_bytes).await;
+        self.refresh_interruption(status.used_bytes).await;
 
         if !status.has_errors {
             self.quota = QuotaPlanner::default();
-        } else if Box::pin(self.raise_quota(&etcd, &status)).await.is_some() {
-            // etcd is about to restart.
+        } else if let Some(raise) = Box::pin(self.plan_quota_raise(&etcd, &status)).await {
+            self.restart_with_quota(raise);
             return Ok(());
         }
 
@@ -318,10 +328,9 @@ impl SpaceManager<'_> {
         self.member.status.failure(FAILURE_CHECK, problem);
     }
 
-    /// Requests a restart with the template's quota, if etcd is full and that quota is higher.
-    /// Returns the restart if it was requested. After a failed read it returns `None`, and a later
-    /// round tries again.
-    async fn raise_quota(&mut self, etcd: &MemberClient, status: &MemberStatus) -> Option<QuotaRestart> {
+    /// Plans a restart with the template's quota, if etcd is full and that quota is higher. After a
+    /// failed read it returns `None`, and a later round tries again.
+    async fn plan_quota_raise(&mut self, etcd: &MemberClient, status: &MemberStatus) -> Option<QuotaRaise> {
         let Self { member, child, .. } = *self;
         let set = member.desired.set()?;
         if !child.serves() || Instant::now() < self.next_quota_check {
@@ -342,22 +351,26 @@ impl SpaceManager<'_> {
         let data_deleted = child.health().data_deleted();
         let view = QuotaView { running, desired, data_deleted, local, peers };
         let restart = self.quota.plan(&view, self.started.elapsed())?;
-
-        member.quota.set(desired);
-        child.interrupts_quorum.set(restart == QuotaRestart::InterruptsQuorum);
-        // Keeps a defragmentation from starting while etcd stops.
-        self.planner.reset();
-        self.restarts.request(&format!("raising the quota of a full etcd to {} MiB", desired / MIB));
-        Some(restart)
+        Some(QuotaRaise { quota_bytes: desired, restart })
     }
 
-    /// Publishes whether an interrupted defragmentation forbids the next one.
-    async fn report_interruption(&mut self, used_bytes: u64) {
+    fn restart_with_quota(&mut self, raise: QuotaRaise) {
+        let QuotaRaise { quota_bytes, restart } = raise;
+        self.member.quota.set(quota_bytes);
+        self.child.interrupts_quorum.set(restart == QuotaRestart::InterruptsQuorum);
+        // Keeps a defragmentation from starting while etcd stops.
+        self.planner.reset();
+        self.restarts.request(&format!("raising the quota of a full etcd to {} MiB", quota_bytes / MIB));
+    }
+
+    /// Updates the record of an interrupted defragmentation, and publishes whether it forbids the
+    /// next one.
+    async fn refresh_interruption(&mut self, used_bytes: u64) {
         if !self.may_be_interrupted {
             return;
         }
 
-        match self.member.volume.blocking(move |volume| volume.check_interruption(used_bytes)).await {
+        match self.member.volume.blocking(move |volume| volume.update_interruption(used_bytes)).await {
             Ok(applies) => self.may_be_interrupted = applies,
             Err(error) => {
                 tracing::warn!(
@@ -490,10 +503,12 @@ impl SpaceManager<'_> {
         let maintenance = &self.child.maintenance;
         maintenance.borrow_mut().defragmenting = Some(target.name.clone());
 
-        let client = match self.find(listed, id) {
-            _ if id == view.me => Some(etcd.clone()),
-            Some(known) => MemberClient::new(&known.client_url, self.member.peers.tls()).await.ok(),
-            None => None,
+        let client = if id == view.me {
+            Some(etcd.clone())
+        } else if let Some(known) = self.find(listed, id) {
+            MemberClient::new(&known.client_url, self.member.peers.tls()).await.ok()
+        } else {
+            None
         };
         let leads = etcd.confirm_leadership(REQUEST_TIMEOUT).await;
         let pods_change = pods_take_precedence(&maintenance.borrow(), view.writes_stopped);
@@ -504,7 +519,7 @@ impl SpaceManager<'_> {
         {
             self.report(view.writes_stopped, &format!("{} is being defragmented", target.name));
             let result = defragment_and_log(self.member, &client, target).await;
-            self.record(result);
+            self.record_result(result);
         } else {
             self.planner.canceled();
         }
@@ -525,7 +540,7 @@ impl SpaceManager<'_> {
 
         if id == view.me {
             self.restarts.request("moving the API servers to another member before this one is defragmented");
-            return self.record(Ok(()));
+            return self.record_result(Ok(()));
         }
 
         tracing::info!(
@@ -533,11 +548,14 @@ impl SpaceManager<'_> {
             "transferring leadership to a member that must restart before it is defragmented"
         );
         let result = etcd.transfer_leadership(id).await;
-        self.record(result.inspect_err(|error| tracing::warn!(%error, "cannot transfer leadership")));
+        if let Err(error) = &result {
+            tracing::warn!(%error, "cannot transfer leadership");
+        }
+        self.record_result(result);
     }
 
     /// Passes the result of an action to the planner, and keeps an error for the status.
-    fn record(&mut self, result: Result<(), EtcdError>) {
+    fn record_result(&mut self, result: Result<(), EtcdError>) {
         match result {
             Ok(()) => self.planner.finished(self.started.elapsed()),
             Err(_) => self.planner.failed(self.started.elapsed()),
@@ -616,9 +634,6 @@ fn defragmentation_failed(error: &str) -> Problem {
 }
 
 /// Instructions for a CORRUPT alarm.
-///
-/// etcd raises the alarm for member 0 if no majority of the listed members has the same data
-/// (`checkPeerHashes`). Once unresponsive members are back, it may name a real member as well.
 fn corruption_remedy(corrupt: &[MemberId], listed: &[ListedMember]) -> String {
     if listed.len() == 1 {
         return CORRUPT_SINGLE_MEMBER.to_owned();
@@ -627,7 +642,7 @@ fn corruption_remedy(corrupt: &[MemberId], listed: &[ListedMember]) -> String {
     let name = |id: &MemberId| {
         listed.iter().find(|member| member.id == *id).map_or_else(|| id.to_string(), display_name)
     };
-    let names: Vec<String> = corrupt.iter().filter(|id| **id != MemberId(0)).map(name).collect();
+    let names: Vec<String> = corrupt.iter().filter(|id| **id != NO_MAJORITY).map(name).collect();
     if names.is_empty() {
         return CORRUPT_WITHOUT_MAJORITY.to_owned();
     }

@@ -77,7 +77,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
                 missing.watch(&set.api);
             }
             if child.leads() {
-                let report = Box::pin(missing.check(&member, &set.api)).await;
+                let report = Box::pin(missing.reconcile(&member, &set.api)).await;
                 reports.extend(report);
             }
             absent.insert(peer.name, missing);
@@ -115,7 +115,8 @@ impl Absent {
         let name = self.name.clone();
         let evidence = Rc::clone(&self.evidence);
         let since = self.since;
-        self.watch.insert(JoinSet::new()).spawn_local(async move {
+        let mut watch = JoinSet::new();
+        watch.spawn_local(async move {
             let observe = |event: Followed<Pod>| {
                 let current = match &event {
                     Followed::Present(pod) => placement(pod),
@@ -125,11 +126,14 @@ impl Absent {
             };
             Box::pin(follow::<Pod>(&api, &name, observe)).await;
         });
+        self.watch = Some(watch);
     }
 
-    /// Returns a report if the member's volume keeps its Pod off the nodes.
-    async fn check(&self, member: &Member, api: &ManagementApi) -> Option<Report> {
-        if self.watch.is_none() {
+    /// If the member's volume keeps its Pod off the nodes, replaces it or reports why it stays.
+    async fn reconcile(&self, member: &Member, api: &ManagementApi) -> Option<Report> {
+        // There is no watch if the replacement is off. A poll is enough then, because no claim is deleted.
+        let only_reports = self.watch.is_none();
+        if only_reports {
             // A Pod that is missing or cannot be read says nothing about its volume.
             let Ok(Some(pod)) = find::<Pod>(api, &self.name).await else { return None };
             self.evidence.borrow_mut().observe(placement(&pod), self.since.elapsed());
@@ -138,7 +142,7 @@ impl Absent {
             return None;
         }
 
-        match Box::pin(self.reconcile(member, api)).await {
+        match Box::pin(self.resolve_conflict(member, api)).await {
             Ok(report) => report,
             Err(error) => Some(Report {
                 member: self.name.clone(),
@@ -148,8 +152,9 @@ impl Absent {
         }
     }
 
-    /// Replaces the member's volume if the planner says so. Otherwise returns why it stays.
-    async fn reconcile(
+    /// Replaces the member's volume if the planner says so. Returns a report if the member waits for
+    /// its node or for a new volume, while the other members have a quorum.
+    async fn resolve_conflict(
         &self,
         member: &Member,
         api: &ManagementApi,
@@ -170,6 +175,7 @@ impl Absent {
 
         let command = replace_volume(api.namespace(), name, &serving);
         Ok(match verdict {
+            // A drain is planned, and the Pod returns when its node is uncordoned.
             VolumeVerdict::Keep | VolumeVerdict::Cordoned => None,
             VolumeVerdict::Unproven => Some(Report {
                 member: name.clone(),
@@ -196,18 +202,17 @@ impl Absent {
                 remedy: NODE_OR_NEW_VOLUME.to_owned(),
             }),
             VolumeVerdict::Replace => {
-                self.replace(api, pod).await?;
+                self.delete_claim_and_evict(api, pod).await?;
                 None
             }
         })
     }
 
-    /// Deletes the member's claim and evicts its Pod.
-    async fn replace(&self, api: &ManagementApi, pod: Pod) -> Result<(), ManagementError> {
+    async fn delete_claim_and_evict(&self, api: &ManagementApi, pod: Pod) -> Result<(), ManagementError> {
         let claim = format!("data-{}", self.name);
         delete_claim(api, &claim).await?;
         // The evidence was about the old volume, and must not count against the new one.
-        self.evidence.take();
+        self.evidence.replace(VolumeEvidence::default());
         tracing::warn!(claim, "deleted the claim of a member whose node is gone");
 
         // The StatefulSet controller does not watch claims. It creates one with the next Pod.

@@ -75,32 +75,13 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
             wake.notify_one();
         });
 
-        let leading = async {
-            while child.leads() {
-                if changed.take() || rollout.is_due() || rollout.peer_is_stopping().await {
-                    rollout.step().await;
-                    tokio::time::sleep(INTERVAL).await;
-                } else {
-                    tokio::select! {
-                        () = wake.notified() => {}
-                        () = child.observed.notified() => {}
-                    }
-                }
-            }
-        };
-
         tokio::select! {
             never = Box::pin(watching) => match never {},
             never = Box::pin(risks::report(&member, set, sets)) => match never {},
-            () = leading => {}
+            () = rollout.lead(&changed, &wake) => {}
         }
 
-        // This member no longer leads, so it withdraws what it has reported.
-        rollout.reset();
-        child.maintenance.borrow_mut().pod_change = None;
-        rollout.plan_problem.set(None);
-        rollout.rejection_problem.set(None);
-        rollout.replacement_problem.set(None);
+        rollout.withdraw_reports();
     }
 }
 
@@ -170,6 +151,32 @@ impl<'a> Rollout<'a> {
         }
     }
 
+    /// Runs rounds as long as this member leads. The watch of the StatefulSet sets `changed`, and
+    /// notifies `wake`.
+    async fn lead(&mut self, changed: &Cell<bool>, wake: &Notify) {
+        let child = self.child;
+        while child.leads() {
+            if changed.take() || self.is_due() || self.poll_for_leaving_peer().await {
+                self.step().await;
+                tokio::time::sleep(INTERVAL).await;
+            } else {
+                tokio::select! {
+                    () = wake.notified() => {}
+                    () = child.observed.notified() => {}
+                }
+            }
+        }
+    }
+
+    /// Clears everything that this member has reported as the leader.
+    fn withdraw_reports(&mut self) {
+        self.reset();
+        self.child.maintenance.borrow_mut().pod_change = None;
+        self.plan_problem.set(None);
+        self.rejection_problem.set(None);
+        self.replacement_problem.set(None);
+    }
+
     fn restart_settle_time(&mut self) {
         self.planner = RolloutPlanner::new(self.member.config.etcd.update_settle_time.0);
     }
@@ -201,9 +208,9 @@ impl<'a> Rollout<'a> {
             || self.member.desired.pending_change(&self.child.members.borrow()).is_some()
     }
 
-    /// Whether a peer announces that it leaves. Returns `false` without asking until the next check
-    /// is due.
-    async fn peer_is_stopping(&mut self) -> bool {
+    /// Asks the peers, at most once in [`PEER_CHECK_INTERVAL`]. Returns `true` if it has asked, and one
+    /// announces that it leaves.
+    async fn poll_for_leaving_peer(&mut self) -> bool {
         if Instant::now() < self.next_peer_check {
             return false;
         }
@@ -262,7 +269,7 @@ impl<'a> Rollout<'a> {
             self.next_read = Some(Instant::now() + REJECTION_RETRY_INTERVAL);
             Update::Idle
         } else {
-            self.update(&etcd, &object, &listed, version).await
+            self.advance_update(&etcd, &object, &listed, version).await
         };
 
         self.report_update(update);
@@ -313,7 +320,7 @@ impl<'a> Rollout<'a> {
     }
 
     /// Advances the rolling update. `version` is the version of etcd's data.
-    async fn update(
+    async fn advance_update(
         &mut self,
         etcd: &MemberClient,
         object: &StatefulSet,
@@ -335,7 +342,7 @@ impl<'a> Rollout<'a> {
         let Some(status) = plan.status else { return Update::Idle };
         let Some(target) = plan.evict else { return Update::Running(status) };
         if target.reason == EvictionReason::OnlyMember
-            && let Some(status) = Box::pin(self.check_replacement(object, version)).await
+            && let Some(status) = Box::pin(self.hold_for_preflight(object, version)).await
         {
             return Update::Held(status);
         }
@@ -432,18 +439,15 @@ impl<'a> Rollout<'a> {
             || is_claim_terminating(&self.set.api, &member.name).await?)
     }
 
-    /// Returns why the only member must keep its Pod, if the StatefulSet names a preflight Job.
-    async fn check_replacement(&mut self, object: &StatefulSet, version: Option<Release>) -> Option<String> {
-        let api = &self.set.api;
+    /// Holds the update of the only member until the preflight Job that the StatefulSet names has
+    /// passed. Reports the wait and returns its status, or returns `None` if the Pod may be evicted.
+    async fn hold_for_preflight(&mut self, object: &StatefulSet, version: Option<Release>) -> Option<String> {
+        let set = self.set;
+        let api = &set.api;
         let name = object.annotations().get(labels::PREFLIGHT_JOB)?.as_str();
         let selector = replacement::selector(object.labels().get(labels::INSTANCE)?);
 
-        // A new template has a new Job, for which the wait starts over.
-        self.preflight_wait.take_if(|wait| wait.job != name);
-        let wait = self
-            .preflight_wait
-            .get_or_insert_with(|| PreflightWait { job: name.to_owned(), since: Instant::now() });
-        let waited = wait.since.elapsed();
+        let waited = self.continue_preflight_wait(name);
         // Most Jobs finish within seconds, so the interval grows with the wait.
         self.next_read = Some(Instant::now() + (waited / 10).min(REJECTION_RETRY_INTERVAL));
 
@@ -453,9 +457,22 @@ impl<'a> Rollout<'a> {
             (Err(error), _) | (_, Err(error)) => return Some(format!("paused: {}", error.summary())),
         };
 
-        let obstacle = replacement::check(job.as_ref(), &pods, version).err()?;
+        let Err(obstacle) = replacement::check(job.as_ref(), &pods, version) else { return None };
         self.replacement_problem.set(obstacle.problem(api.namespace(), name, waited));
         Some(obstacle.status())
+    }
+
+    /// Returns how long the member has waited for `job`. A new template has a new Job, for which the
+    /// wait starts over.
+    fn continue_preflight_wait(&mut self, job: &str) -> Duration {
+        if let Some(wait) = &self.preflight_wait
+            && wait.job == job
+        {
+            return wait.since.elapsed();
+        }
+
+        self.preflight_wait = Some(PreflightWait { job: job.to_owned(), since: Instant::now() });
+        Duration::ZERO
     }
 
     /// Evicts `target` if this member still leads. The result has the plan's `status`, and any obstacle.
@@ -532,8 +549,8 @@ fn plan_problem(plan: &RolloutPlan) -> Option<Problem> {
     if let Some(pod) = &plan.crashed {
         return Some(paused_by_crash(pod));
     }
-    let (server, member) = plan.unreached.as_ref()?;
-    Some(member_unreached(server, member))
+    let unreached = plan.unreached.as_ref()?;
+    Some(member_unreached(&unreached.server, &unreached.member))
 }
 
 fn stalled_update(namespace: &str, status: &str) -> Problem {

@@ -120,7 +120,7 @@ impl EtcdSupervisor {
             self.binary.validate_etcd(&arguments, &self.context.child.extra_arguments, &Silent).await?;
 
         self.check_volume_is_mounted().await?;
-        self.lock_volume(progress).await;
+        self.open_volume(progress).await;
         version::wait_until_compatible(&self.member, &self.context.events, etcd_version.into(), progress)
             .await;
 
@@ -132,7 +132,8 @@ impl EtcdSupervisor {
         });
 
         let start = Box::pin(membership::plan_start(&self.member, &self.recovery, progress)).await?;
-        self.wait_for_ports(start, progress).await
+        self.wait_for_ports(progress).await?;
+        start.arguments(&self.member, &self.context)
     }
 
     /// Restarts a surplus member on its data. The planner is skipped, because it would not start a
@@ -140,27 +141,24 @@ impl EtcdSupervisor {
     async fn prepare_restart_to_leave(&self, progress: &dyn Progress) -> Result<Vec<String>, PrepareError> {
         // Leaves most of the shutdown delay for the removal itself.
         let port_timeout = self.context.max_shutdown_delay / 4;
-        let arguments = self.wait_for_ports(Start::on_data(&self.member), progress);
-        timeout(port_timeout, arguments).await.map_err(|_elapsed| PrepareError {
+        let start = Start::on_data(&self.member);
+        timeout(port_timeout, self.wait_for_ports(progress)).await.map_err(|_elapsed| PrepareError {
             what: format!(
                 "cannot restart etcd to leave the cluster: its ports were still in use after {port_timeout:?}"
             ),
             remedy: "the leader's supervisor removes this member if the other members have a quorum"
                 .to_owned(),
             source: None,
-        })?
+        })??;
+        start.arguments(&self.member, &self.context)
     }
 
-    /// Waits until etcd's ports are free, and returns the arguments for `start`.
-    async fn wait_for_ports(
-        &self,
-        start: Start,
-        progress: &dyn Progress,
-    ) -> Result<Vec<String>, PrepareError> {
+    /// Waits until etcd's ports are free.
+    async fn wait_for_ports(&self, progress: &dyn Progress) -> Result<(), PrepareError> {
         for address in self.member.addresses.all() {
             wait_for_port(address, progress).await?;
         }
-        start.arguments(&self.member, &self.context)
+        Ok(())
     }
 
     /// Rejects a data directory in the container's own file system. The member would take that for a lost
@@ -184,11 +182,25 @@ impl EtcdSupervisor {
         })
     }
 
+    /// Locks the volume, prepares the measurement of its disk, and loads the crash history once.
+    async fn open_volume(&self, progress: &dyn Progress) {
+        let is_first_process = self.volume_lock.borrow().is_none();
+        self.lock_volume(progress).await;
+
+        if let Err(error) = self.member.volume.blocking(VolumeFiles::create_flush_probe).await {
+            tracing::warn!(error = base_telemetry::error_chain(&error), "cannot measure the disk");
+        }
+        if is_first_process {
+            self.member.load_crashes().await;
+        }
+    }
+
     /// Locks the volume again for each process. Wiping the volume also deletes the lock file, which
     /// `recover` uses to detect a running supervisor.
     async fn lock_volume(&self, progress: &dyn Progress) {
         // This releases the lock of the previous process.
-        let is_first_process = self.volume_lock.take().is_none();
+        drop(self.volume_lock.take());
+
         let foreign_data = ProblemGuard::new(&self.member.status, "foreignData");
         let report_foreign_data = |problem| {
             foreign_data.set(Some(problem));
@@ -197,13 +209,6 @@ impl EtcdSupervisor {
         };
         let lock = acquire_lock(&self.member.volume, progress, &report_foreign_data).await;
         self.volume_lock.replace(Some(lock));
-
-        if let Err(error) = self.member.volume.blocking(VolumeFiles::create_flush_probe).await {
-            tracing::warn!(error = base_telemetry::error_chain(&error), "cannot measure the disk");
-        }
-        if is_first_process {
-            self.member.load_crashes().await;
-        }
     }
 
     /// Starts the task that serves `pilothouse restore`. It lasts as long as the supervisor, because a

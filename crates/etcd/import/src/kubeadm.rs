@@ -73,9 +73,7 @@ pub(crate) fn read(maps: &ConfigMaps) -> OldCluster {
     if cluster.is_object() {
         found.extend(network(&cluster));
         found.extend(addresses(&cluster));
-        // kubeadm's default would give all imported clusters the same name.
-        let name = cluster["clusterName"].as_str().filter(|name| *name != "kubernetes");
-        found.extend(name.map(|name| Setting::field("clusterName", &[], name.into())));
+        found.extend(cluster_name(&cluster));
         found.extend(component_flags(&cluster));
         found.extend(unconverted_fields(&cluster));
     }
@@ -103,6 +101,12 @@ fn read_document(maps: &ConfigMaps, name: &str, key: &str, found: &mut Vec<Setti
         "is missing or unreadable, so compare its settings yourself",
     ));
     Value::Null
+}
+
+/// The cluster's name, unless it is kubeadm's default, which all imported clusters would share.
+fn cluster_name(cluster: &Value) -> Option<Setting> {
+    let name = cluster["clusterName"].as_str().filter(|name| *name != "kubernetes")?;
+    Some(Setting::field("clusterName", &[], name.into()))
 }
 
 fn dns_domain(cluster: &Value) -> &str {
@@ -151,13 +155,13 @@ fn is_remote(host: &str) -> bool {
 fn component_flags(cluster: &Value) -> Vec<Setting> {
     let mut found = Vec::new();
     let mut issuers = Vec::new();
-    for (component, list, old) in [
+    for (component, list, section) in [
         (Component::KubeApiserver, "apiServer.extraArgs", &cluster["apiServer"]),
         (Component::KubeControllerManager, "controllerManager.extraArgs", &cluster["controllerManager"]),
         (Component::KubeScheduler, "scheduler.extraArgs", &cluster["scheduler"]),
         (Component::Etcd, "etcd.extraArgs", &cluster["etcd"]["local"]),
     ] {
-        for (flag, value) in extra_arguments(&old["extraArgs"]) {
+        for (flag, value) in extra_arguments(&section["extraArgs"]) {
             match flag {
                 "service-account-issuer" => issuers.push(value.to_owned()),
                 _ if is_implied(component, flag, value, cluster) => {}
@@ -186,7 +190,7 @@ fn extra_arguments(arguments: &Value) -> Vec<(&str, &str)> {
 fn unconverted_fields(cluster: &Value) -> Vec<Setting> {
     let defaults = json!({"imageRepository": "registry.k8s.io"});
     let mut found = Vec::new();
-    for (path, old) in changed_fields(cluster, &defaults) {
+    for ChangedField { path, old } in changed_fields(cluster, &defaults) {
         let name = path.join(".");
         if name.contains(".extraArgs") || HANDLED.iter().any(|it| name.starts_with(it)) {
             continue;
@@ -281,9 +285,13 @@ fn kubelet_settings(kubelet: &Value, cluster: &Value) -> Vec<Setting> {
         "staticPodPath": "/etc/kubernetes/manifests",
     });
 
-    let fields =
-        changed_fields(kubelet, &defaults).into_iter().filter(|(path, old)| !is_unset_duration(path, old));
-    fields.map(|(path, old)| Setting::field("nodes.kubeletConfiguration", &path, old)).collect()
+    let mut found = Vec::new();
+    for ChangedField { path, old } in changed_fields(kubelet, &defaults) {
+        if !is_unset_duration(&path, &old) {
+            found.push(Setting::field("nodes.kubeletConfiguration", &path, old));
+        }
+    }
+    found
 }
 
 /// Whether a field of the kubelet is a duration that was never set, which Go writes as `0s`. The map
@@ -304,7 +312,7 @@ fn proxy_settings(proxy: &Value, cluster: &Value) -> Vec<Setting> {
     // Most fields that were never set are stored with Go's zero value.
     let zeros = [json!(0), json!(false), json!(""), json!("0s")];
     let mut found = Vec::new();
-    for (path, old) in changed_fields(proxy, &defaults) {
+    for ChangedField { path, old } in changed_fields(proxy, &defaults) {
         let zero_counts = PROXY_FIELDS_WITH_MEANINGFUL_ZERO.iter().any(|it| path.join(".").contains(it));
         if zero_counts || !zeros.contains(&old) {
             found.push(Setting::field("addons.kubeProxy.configuration", &path, old));
@@ -326,15 +334,24 @@ fn dns_address(subnets: &str) -> Option<IpAddr> {
     })
 }
 
-/// Returns the path and value of each scalar or list that differs from `defaults`.
-fn changed_fields(document: &Value, defaults: &Value) -> Vec<(Vec<String>, Value)> {
+/// A scalar or a list of a document that differs from its default.
+struct ChangedField {
+    /// The keys that lead to the field. There is at least one.
+    path: Vec<String>,
+    old: Value,
+}
+
+/// Returns the fields of `document` that differ from `defaults`.
+fn changed_fields(document: &Value, defaults: &Value) -> Vec<ChangedField> {
     let mut found = Vec::new();
     for (key, value) in document.as_object().into_iter().flatten() {
         if value.is_object() {
-            let inner = changed_fields(value, &defaults[key]).into_iter();
-            found.extend(inner.map(|(path, old)| ([vec![key.clone()], path].concat(), old)));
+            for mut field in changed_fields(value, &defaults[key]) {
+                field.path.insert(0, key.clone());
+                found.push(field);
+            }
         } else if !value.is_null() && *value != defaults[key] && key != "apiVersion" && key != "kind" {
-            found.push((vec![key.clone()], value.clone()));
+            found.push(ChangedField { path: vec![key.clone()], old: value.clone() });
         }
     }
     found

@@ -177,12 +177,19 @@ struct Compacted {
 struct LastRun {
     ended: Duration,
     /// The compacted revision at that time, if a NOSPACE alarm was active.
-    compacted: Option<i64>,
+    compacted_revision: Option<i64>,
     /// How many earlier defragmentations followed each other closely.
     streak: u32,
-    failed: bool,
+    outcome: RunOutcome,
     /// Whether the run only moved the member's clients away.
     moved_clients: bool,
+}
+
+/// How a run has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RunOutcome {
+    Succeeded,
+    Failed,
 }
 
 impl Defragmenter {
@@ -214,10 +221,14 @@ impl Defragmenter {
         self.own_file_bytes = file_bytes;
 
         if has_shrunk {
-            self.last.insert(
-                me,
-                LastRun { ended: now, compacted: None, streak: 0, failed: false, moved_clients: false },
-            );
+            let run = LastRun {
+                ended: now,
+                compacted_revision: None,
+                streak: 0,
+                outcome: RunOutcome::Succeeded,
+                moved_clients: false,
+            };
+            self.last.insert(me, run);
         }
     }
 
@@ -274,7 +285,7 @@ impl Defragmenter {
         if let Some(run) = self.running {
             let member = view.members.iter().find(|member| member.id == run.member);
             let name = member.map_or_else(|| run.member.to_string(), |member| member.name.clone());
-            return self.wait(Some(format!("{name} is being defragmented")));
+            return self.restart_wait(Some(format!("{name} is being defragmented")));
         }
 
         if !view.writes_stopped {
@@ -319,7 +330,7 @@ impl Defragmenter {
                 Some(next) => format!("next: {}, waiting for {waiting_for}", next.member.name),
                 None => format!("waiting for {waiting_for}"),
             };
-            return self.wait(Some(status));
+            return self.restart_wait(Some(status));
         }
 
         // Nothing blocks, so every serving voter has reported its size, and none is nearly full.
@@ -328,7 +339,7 @@ impl Defragmenter {
             return DefragmentationPlan { status: None, action: DefragmentationAction::Disarm };
         }
 
-        let Some(next) = next else { return self.wait(why_none_is_next(candidates, &due)) };
+        let Some(next) = next else { return self.restart_wait(why_none_is_next(candidates, &due)) };
 
         let period = self.required_stable_period(view);
         let status = Some(next_status(view, next.member, period));
@@ -389,10 +400,14 @@ impl Defragmenter {
     /// writes are stopped anyway. After a failure, each next leader would fail the same way and
     /// restart too.
     fn may_restart(&self, view: &SpaceView, candidates: &[Candidate<'_>]) -> bool {
-        let has_failed = |it: &Candidate<'_>| self.last.get(&it.member.id).is_some_and(|last| last.failed);
         !view.writes_stopped
             && view.members.len() >= MIN_MEMBERS_TO_RESTART
-            && !candidates.iter().any(has_failed)
+            && !candidates.iter().any(|it| self.has_failed(it.member.id))
+    }
+
+    /// Whether the last run on `member` has failed.
+    fn has_failed(&self, member: MemberId) -> bool {
+        self.last.get(&member).is_some_and(|last| last.outcome == RunOutcome::Failed)
     }
 
     /// Records a compaction up to `revision`, or a failed one if `revision` is `None`.
@@ -411,24 +426,26 @@ impl Defragmenter {
 
     /// Records that the running action has succeeded.
     pub fn finished(&mut self, now: Duration) {
-        self.ended(false, now);
+        self.end_run(RunOutcome::Succeeded, now);
     }
 
     /// Records that the running action has failed.
     pub fn failed(&mut self, now: Duration) {
-        self.ended(true, now);
+        self.end_run(RunOutcome::Failed, now);
     }
 
-    fn ended(&mut self, failed: bool, now: Duration) {
+    fn end_run(&mut self, outcome: RunOutcome, now: Duration) {
         let Some(run) = self.running.take() else { return };
         let streak = self.streak(run, now);
 
-        let compacted = self.compacted.map(|it| it.revision);
-        if compacted.is_some() {
+        // A compaction is remembered only during a NOSPACE alarm.
+        let compacted_revision = self.compacted.map(|it| it.revision);
+        if compacted_revision.is_some() {
             self.tried.insert(run.member);
         }
 
-        let last = LastRun { ended: now, compacted, streak, failed, moved_clients: run.moves_clients };
+        let last =
+            LastRun { ended: now, compacted_revision, streak, outcome, moved_clients: run.moves_clients };
         self.last.insert(run.member, last);
     }
 
@@ -445,7 +462,7 @@ impl Defragmenter {
     }
 
     /// Returns a plan without an action, and restarts the stable period.
-    fn wait(&mut self, status: Option<String>) -> DefragmentationPlan {
+    fn restart_wait(&mut self, status: Option<String>) -> DefragmentationPlan {
         self.stable = None;
         DefragmentationPlan { status, action: DefragmentationAction::Nothing }
     }
@@ -495,9 +512,13 @@ impl Defragmenter {
     }
 
     fn backoff(&self, reason: DefragmentationReason, last: &LastRun) -> Duration {
-        // Objects were deleted only if a later compaction reached a higher revision.
-        let deleted = last.compacted.zip(self.compacted).is_some_and(|(then, now)| then < now.revision);
-        backoff(reason, deleted, last.streak)
+        backoff(reason, self.were_objects_deleted_since(last), last.streak)
+    }
+
+    /// Whether a compaction after `last` has reached a higher revision, which takes a deletion.
+    fn were_objects_deleted_since(&self, last: &LastRun) -> bool {
+        let Some(earlier_revision) = last.compacted_revision else { return false };
+        self.compacted.is_some_and(|latest| earlier_revision < latest.revision)
     }
 }
 

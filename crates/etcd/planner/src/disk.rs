@@ -83,8 +83,8 @@ impl DiskMonitor {
     /// slow down or recover together would otherwise appear far apart.
     pub fn flush_time(&self) -> Duration {
         match self.state {
-            DiskState::Healthy => self.median().max(self.flushes[0]),
-            DiskState::Slow => self.median().min(self.flushes[0]),
+            DiskState::Healthy => self.median().max(self.latest_flush()),
+            DiskState::Slow => self.median().min(self.latest_flush()),
             DiskState::Hung => HUNG_FLUSH,
         }
     }
@@ -106,8 +106,12 @@ impl DiskMonitor {
 
     /// The time until the next measurement. It is longer for a slow disk, which has no I/O to spare.
     pub fn interval(&self) -> Duration {
-        let is_still_slow = self.state != DiskState::Healthy && self.flushes[0] >= SLOW_FLUSH;
+        let is_still_slow = self.state != DiskState::Healthy && self.latest_flush() >= SLOW_FLUSH;
         if is_still_slow { 2 * INTERVAL } else { INTERVAL }
+    }
+
+    fn latest_flush(&self) -> Duration {
+        self.flushes[0]
     }
 
     fn median(&self) -> Duration {

@@ -44,15 +44,11 @@ impl NeededKey {
     /// Splits a stored value into its key and its ciphertext. Returns `None` if it is not encrypted.
     pub fn split(value: &[u8]) -> Option<(Self, &[u8])> {
         let mut parts = value.strip_prefix(ENCRYPTED)?.splitn(4, |byte| *byte == b':');
-        let mut next = || {
-            let part = parts.next().unwrap_or_default();
-            String::from_utf8_lossy(&part[..part.len().min(MAX_PART)]).into_owned()
-        };
-
-        let provider = next();
-        let version = next();
-        let name = next();
-        Some((Self { provider, name, version }, parts.next().unwrap_or_default()))
+        let provider = prefix_part(parts.next());
+        let version = prefix_part(parts.next());
+        let name = prefix_part(parts.next());
+        let ciphertext = parts.next().unwrap_or_default();
+        Some((Self { provider, name, version }, ciphertext))
     }
 
     /// Returns the secretbox key with this name.
@@ -78,6 +74,12 @@ impl NeededKey {
     pub fn is_kms(&self) -> bool {
         self.provider == "kms"
     }
+}
+
+/// Returns one part of a value's prefix as text. A part that a truncated value lacks is empty.
+fn prefix_part(part: Option<&[u8]>) -> String {
+    let part = part.unwrap_or_default();
+    String::from_utf8_lossy(&part[..part.len().min(MAX_PART)]).into_owned()
 }
 
 impl fmt::Display for NeededKey {

@@ -224,7 +224,13 @@ impl MemberHealth {
         let defragments = self.defrag_file.is_active(now)
             || diagnosis.reports_defragmentation.unwrap_or(self.defragmenting_since.is_some());
         self.defragmenting_since = defragments.then(|| self.defragmenting_since.unwrap_or(now));
-        self.loads_database = self.load.is_active(diagnosis.cpu_time, now);
+
+        if let Some(cpu_time) = diagnosis.cpu_time {
+            self.load.observe_cpu_time(cpu_time, now);
+        }
+        // Without the CPU time, a load cannot be told from a hang.
+        self.loads_database = diagnosis.cpu_time.is_some() && self.load.is_active(now);
+
         self.diagnosis = Some((now, diagnosis));
     }
 

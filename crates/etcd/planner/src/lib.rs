@@ -41,7 +41,7 @@ pub use preconditions::{ShutdownStep, needs_disk_space, plan_shutdown_step};
 pub use quota::{QuotaPlanner, QuotaRestart, QuotaView};
 pub use rollout::{
     CRASH_PAUSE, EvictionReason, EvictionTarget, PodState, RolloutMember, RolloutPlan, RolloutPlanner,
-    RolloutView,
+    RolloutView, UnreachedMember,
 };
 pub use scale_down::{
     Leaving, LeavingView, MemberRole, Removal, SurplusMember, SurplusView, plan_leave, plan_removal,

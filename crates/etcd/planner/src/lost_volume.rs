@@ -65,15 +65,17 @@ pub struct VolumeEvidence {
 impl VolumeEvidence {
     /// Takes the next state of the member's Pod.
     pub fn observe(&mut self, placement: Placement<'_>, now: Duration) {
-        // Only an unschedulable Pod has a message. Every other state therefore clears the conflict.
-        let mut message = "";
         match placement {
             Placement::Scheduled => self.node_was_deleted = false,
             Placement::NodeDeleted => self.node_was_deleted = true,
-            Placement::Unschedulable(text) => message = text,
-            Placement::Unknown => {}
+            Placement::Unschedulable(_) | Placement::Unknown => {}
         }
 
+        // Only the scheduler's message shows a conflict, so every other state ends it.
+        let Placement::Unschedulable(message) = placement else {
+            *self = Self { node_was_deleted: self.node_was_deleted, ..Self::default() };
+            return;
+        };
         self.has_conflict = message.contains(VOLUME_CONFLICT);
         self.may_be_cordoned = waits_for_cordoned_node(message);
 

@@ -74,10 +74,19 @@ pub struct RolloutPlan {
     pub evict: Option<EvictionTarget>,
     /// An outdated Pod that stays, because it holds the only copy of the data.
     pub blocked: Option<String>,
-    /// An API server that has not reached an updated member for too long, and that member.
-    pub unreached: Option<(String, String)>,
+    /// An updated member that an API server has not reached for too long.
+    pub unreached: Option<UnreachedMember>,
     /// An updated member whose recent crash pauses the rollout.
     pub crashed: Option<String>,
+}
+
+/// A member that an API server cannot use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnreachedMember {
+    /// The name of the API server.
+    pub server: String,
+    /// The name of the member.
+    pub member: String,
 }
 
 /// How long a crash of an updated member pauses the rollout. A member that crashes more often than this
@@ -198,18 +207,16 @@ impl RolloutPlanner {
         target: EvictionTarget,
         now: Duration,
     ) -> RolloutPlan {
-        let since = match &self.chosen {
-            Some(chosen) if chosen.revision == revision && chosen.target == target => chosen.since,
-            _ => now,
-        };
-        self.chosen = Some(Chosen { revision: revision.to_owned(), target: target.clone(), since });
-        let chosen_for = now.saturating_sub(since);
+        let chosen_for = self.record_choice(revision, &target, now);
 
         // This wait does not restart the settle time, because a busy API server misses single probes.
-        if let Some((server, member)) = unreached_member(view, &target) {
+        if let Some(unreached) = unreached_member(view, &target) {
+            let UnreachedMember { server, member } = &unreached;
             let plan = waiting(view, revision, &target.name, &format!("{server} to reach {member}"));
-            let unreached = (chosen_for >= REACH_TIMEOUT).then(|| (server.to_owned(), member.to_owned()));
-            return RolloutPlan { unreached, ..plan };
+            if chosen_for < REACH_TIMEOUT {
+                return plan;
+            }
+            return RolloutPlan { unreached: Some(unreached), ..plan };
         }
 
         let wait = if view.relies_on_dns { self.settle.max(DNS_WAIT) } else { self.settle };
@@ -223,6 +230,16 @@ impl RolloutPlanner {
 
         let status = format!("{}; next: {}", progress(view, revision), target.describe(wait));
         RolloutPlan { status: Some(status), evict: is_settled.then_some(target), ..RolloutPlan::default() }
+    }
+
+    /// Records that `target` is the choice now. Returns how long it has been so without interruption.
+    fn record_choice(&mut self, revision: &str, target: &EvictionTarget, now: Duration) -> Duration {
+        let since = match &self.chosen {
+            Some(chosen) if chosen.revision == revision && chosen.target == *target => chosen.since,
+            _ => now,
+        };
+        self.chosen = Some(Chosen { revision: revision.to_owned(), target: target.clone(), since });
+        now.saturating_sub(since)
     }
 
     fn observe_stability(&mut self, view: &RolloutView, revision: &str, now: Duration) {
@@ -251,14 +268,16 @@ fn waiting(view: &RolloutView, revision: &str, next: &str, waiting_for: &str) ->
 }
 
 /// Returns an API server, and a member that it cannot use but needs once the healthy `target` is gone.
-fn unreached_member<'a>(view: &'a RolloutView, target: &EvictionTarget) -> Option<(&'a str, &'a str)> {
+fn unreached_member(view: &RolloutView, target: &EvictionTarget) -> Option<UnreachedMember> {
     // An unhealthy member is no loss to the API servers, and an only member has no alternative.
     if !matches!(target.reason, EvictionReason::OthersHealthy | EvictionReason::Leader) {
         return None;
     }
 
     let mut others = view.members.iter().filter(|member| member.name != target.name);
-    others.find_map(|member| Some((member.unused_by.as_deref()?, member.name.as_str())))
+    others.find_map(|member| {
+        Some(UnreachedMember { server: member.unused_by.clone()?, member: member.name.clone() })
+    })
 }
 
 fn choose<'a>(view: &'a RolloutView, revision: &str) -> Choice<'a> {
@@ -277,7 +296,7 @@ fn choose<'a>(view: &'a RolloutView, revision: &str) -> Choice<'a> {
     if next.ephemeral && !may_delete_copy(others_serving(view, next), view.voters) {
         return Choice::Blocked(next);
     }
-    evict(view, next)
+    choose_eviction(view, next)
 }
 
 /// Whether `member` is replaced under the rules for unhealthy members. The leader never is: it goes
@@ -323,7 +342,7 @@ fn others_serving(view: &RolloutView, next: &RolloutMember) -> usize {
     view.members.iter().filter(|member| member.name != next.name && member.is_healthy()).count()
 }
 
-fn evict<'a>(view: &RolloutView, next: &RolloutMember) -> Choice<'a> {
+fn choose_eviction<'a>(view: &RolloutView, next: &RolloutMember) -> Choice<'a> {
     // Only a member with a Pod can be outdated, so this always matches.
     let PodState::Present { uid, .. } = &next.pod else { return Choice::Nothing };
     let reason = if view.members.len() == 1 {

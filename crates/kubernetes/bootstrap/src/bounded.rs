@@ -29,6 +29,8 @@ pub(crate) const MERGE: &str = "application/merge-patch+json";
 /// The longest JSON string in a response. The parser buffers a whole string. etcd stores at most
 /// 1.5 MiB per object, but an aggregated API server can send any amount.
 const MAX_STRING_BYTES: usize = 4 * 1024 * 1024;
+/// Memory for the list of resources of one API version.
+const MAX_DISCOVERY_BYTES: usize = 2 << 20;
 /// Longest text from the hosted cluster in a status or an Event, in characters.
 const MAX_MESSAGE: usize = 600;
 /// The number of objects in a page, unless the query sets a limit.
@@ -131,7 +133,8 @@ impl<'a> Query<'a> {
                 each(item);
             }
         };
-        let metadata = tokio::join!(parse(client, request, Box::new(read)), receive).0?;
+        let (parsed, ()) = tokio::join!(parse(client, request, Box::new(read)), receive);
+        let metadata = parsed?;
 
         let token = metadata.text("/continue");
         self.parameters.continue_token = if token.is_empty() { None } else { Some(token.to_owned()) };
@@ -161,23 +164,25 @@ pub(crate) fn api_path(api_version: &str) -> String {
 
 /// Returns the path of an object. `namespace` is empty if its kind has none.
 pub(crate) fn object_path(api_version: &str, plural: &str, namespace: &str, name: &str) -> String {
-    // Names of RBAC objects and certificate requests can hold almost any character.
-    let escape = |text: &str| -> String {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:".contains(&byte);
-        text.bytes()
-            .map(|it| if is_plain(it) { char::from(it).into() } else { format!("%{it:02X}") })
-            .collect()
-    };
-
     let scope =
         if namespace.is_empty() { String::new() } else { format!("/namespaces/{}", escape(namespace)) };
     format!("{}{scope}/{plural}/{}", api_path(api_version), escape(name))
 }
 
+/// Percent-encodes a segment of a path. Names of RBAC objects and certificate requests can hold almost
+/// any character.
+fn escape(segment: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:".contains(&byte);
+    segment
+        .bytes()
+        .map(|it| if is_plain(it) { char::from(it).into() } else { format!("%{it:02X}") })
+        .collect()
+}
+
 /// Returns the resources of an API version without subresources, or none if it is not served.
 pub(crate) async fn resources(client: &Client, api_version: &str) -> Result<Vec<Value>> {
     let paths = ["resources.name", "resources.kind", "resources.namespaced", "resources.verbs"];
-    let list = get(client, &api_path(api_version), &Projection::new(&paths, 2 << 20)).await?;
+    let list = get(client, &api_path(api_version), &Projection::new(&paths, MAX_DISCOVERY_BYTES)).await?;
     let all = list.iter().flat_map(|it| it.items("/resources"));
     Ok(all.filter(|it| it["name"].as_str().is_some_and(|name| !name.contains('/'))).cloned().collect())
 }
@@ -244,7 +249,7 @@ async fn parse(client: &Client, request: http::Request<Vec<u8>>, parser: Parser)
     let mut body = Box::pin(client.request_stream(request).await?);
     let (sender, receiver) = mpsc::channel(1);
     let chunks = Chunks { receiver, current: Cursor::default() };
-    let result =
+    let parsing =
         tokio::task::spawn_blocking(|| parser(&mut Deserializer::from_reader(BufReader::new(chunks))));
 
     let mut limits = TokenLimits::default();
@@ -262,7 +267,7 @@ async fn parse(client: &Client, request: http::Request<Vec<u8>>, parser: Parser)
         // The body has ended, or the parser has stopped reading.
         if chunk.is_empty() || sender.send(chunk).await.is_err() {
             drop(sender);
-            return result.await.map_err(service_error)?.map_err(Error::SerdeError);
+            return parsing.await.map_err(service_error)?.map_err(Error::SerdeError);
         }
     }
 }
@@ -288,25 +293,42 @@ impl Read for Chunks {
 struct TokenLimits {
     /// The length of the current string, or `None` outside one. An escape sequence counts as one byte.
     string: Option<usize>,
-    /// The bytes that remain of an escape sequence, or [`Self::AFTER_BACKSLASH`].
-    escape: u8,
+    escape: Escape,
     /// The number of open brackets.
     depth: usize,
 }
 
-impl TokenLimits {
-    /// The longest escape sequence has `u` and four digits after its backslash.
-    const AFTER_BACKSLASH: u8 = 5;
+/// The position within an escape sequence of a JSON string.
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+enum Escape {
+    #[default]
+    Outside,
+    AfterBackslash,
+    /// This many digits of `\uXXXX` remain.
+    Digits(u8),
+}
 
+impl Escape {
+    /// Returns the position after the next `byte` of the string.
+    fn after(self, byte: u8) -> Self {
+        match (self, byte) {
+            (Self::Outside, b'\\') => Self::AfterBackslash,
+            (Self::AfterBackslash, b'u') => Self::Digits(4),
+            (Self::Digits(left), _) if left > 1 => Self::Digits(left - 1),
+            _ => Self::Outside,
+        }
+    }
+}
+
+impl TokenLimits {
     /// Takes the next byte of the response. Returns false if it exceeds a limit.
     fn accept(&mut self, byte: u8) -> bool {
         match (&mut self.string, byte) {
-            (Some(_), _) if self.escape == Self::AFTER_BACKSLASH && byte != b'u' => self.escape = 0,
-            (Some(_), _) if self.escape > 0 => self.escape -= 1,
+            (Some(_), _) if self.escape != Escape::Outside => self.escape = self.escape.after(byte),
             (Some(_), b'"') => self.string = None,
             (Some(length), _) => {
                 *length += 1;
-                self.escape = if byte == b'\\' { Self::AFTER_BACKSLASH } else { 0 };
+                self.escape = self.escape.after(byte);
             }
             (None, b'"') => self.string = Some(0),
             (None, b'[' | b'{') => self.depth += 1,

@@ -25,10 +25,8 @@ use crate::checks::{BINDINGS, REVOCATIONS};
 use crate::nodes::support::NodeSupport;
 use crate::reconcile::FIELD_MANAGER;
 
-const LISTS: [&str; 2] = [
-    "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings",
-    "/apis/rbac.authorization.k8s.io/v1/rolebindings",
-];
+const CLUSTER_ROLE_BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
+const ROLE_BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/rolebindings";
 const ROUND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Ends a watch whose server has died.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
@@ -106,8 +104,7 @@ impl<'a> ClientBindings<'a> {
 
         let mut backoff = Backoff::new(MIN_PAUSE, MAX_BACKOFF);
         loop {
-            let round = timeout(ROUND_TIMEOUT, self.round()).await;
-            let round = round.unwrap_or(Err(RoundError::Timeout));
+            let round = timeout(ROUND_TIMEOUT, self.round()).await.unwrap_or(Err(RoundError::Timeout));
 
             // The main loop reports API servers that are starting or down.
             let api_is_up = self.support.registry.summary().is_responsive();
@@ -128,12 +125,13 @@ impl<'a> ClientBindings<'a> {
 
             // Wait for a change in either list. A watch that fails or ends also starts a new round.
             backoff.reset();
-            let drift = |list: usize| {
-                next_change(&client, LISTS[list], WatchParams::default().labels(LABEL), &versions[list])
-            };
+            let drift =
+                |path, version| next_change(&client, path, WatchParams::default().labels(LABEL), version);
             tokio::select! {
-                _ = drift(0) => sleep(MIN_PAUSE).await,
-                _ = drift(1) => sleep(MIN_PAUSE).await,
+                _ = drift(CLUSTER_ROLE_BINDINGS, versions.cluster_role_bindings.as_str()) => {
+                    sleep(MIN_PAUSE).await;
+                }
+                _ = drift(ROLE_BINDINGS, versions.role_bindings.as_str()) => sleep(MIN_PAUSE).await,
                 () = self.changed.notified() => {}
                 () = sleep(RESYNC_INTERVAL) => {}
             }
@@ -161,16 +159,15 @@ impl<'a> ClientBindings<'a> {
         }
     }
 
-    /// Brings the bindings up to date. Returns the client, and the resource version at which each of
-    /// [`LISTS`] was correct.
-    async fn round(&self) -> Result<(Client, [String; 2]), RoundError> {
+    /// Brings the bindings up to date. Returns the client, and the versions at which they were correct.
+    async fn round(&self) -> Result<(Client, ListVersions), RoundError> {
         let client = self.support.watching_client()?;
         let secrets = self.secrets.borrow().clone();
         let unlisted = |error| failed("list the bindings of the kubeconfigs", error);
         let (mut plan, mut versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;
 
         let written = write(&client, &plan).await;
-        if plan.first().is_some() {
+        if plan.first_change().is_some() {
             // Read the bindings again, because a webhook or a finalizer can undo a successful write.
             (plan, versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;
         }
@@ -179,23 +176,33 @@ impl<'a> ClientBindings<'a> {
         self.is_pending.set(plan.revokes() || secrets_have_changed);
 
         // A failed write matters only if a binding is still wrong.
-        let Some(path) = plan.first() else { return Ok((client, versions)) };
+        let Some(path) = plan.first_change() else { return Ok((client, versions)) };
         written?;
         Err(RoundError::NoEffect { path: one_line(path) })
     }
 
-    /// Lists the bindings. Returns the changes that they need, and the resource versions of [`LISTS`].
-    async fn plan(&self, client: &Client, secrets: &Secrets) -> kube::Result<(Plan, [String; 2])> {
+    /// Lists the bindings. Returns the changes that they need, and the versions that were read.
+    async fn plan(&self, client: &Client, secrets: &Secrets) -> kube::Result<(Plan, ListVersions)> {
         let mut plan = Plan::new(&self.support.settings.kubeconfigs, secrets);
-        let mut versions = <[String; 2]>::default();
-        for (path, version) in LISTS.into_iter().zip(&mut versions) {
-            let fields = ["metadata.name", "metadata.namespace", "roleRef", "subjects"];
-            let fields = Projection::new(&fields, MAX_BINDING_BYTES);
-            let query = Query::new(path, ListParams::default().labels(LABEL), fields);
-            *version = query.all(client, &mut |live| plan.observe(&live.value)).await?;
-        }
-        Ok((plan, versions))
+        let cluster_role_bindings = labeled_bindings(CLUSTER_ROLE_BINDINGS)
+            .all(client, &mut |live| plan.observe(&live.value))
+            .await?;
+        let role_bindings =
+            labeled_bindings(ROLE_BINDINGS).all(client, &mut |live| plan.observe(&live.value)).await?;
+        Ok((plan, ListVersions { cluster_role_bindings, role_bindings }))
     }
+}
+
+/// The resource versions of the two lists of bindings, from which their watches start.
+struct ListVersions {
+    cluster_role_bindings: String,
+    role_bindings: String,
+}
+
+/// Returns the query for the bindings at `path` that have [`LABEL`].
+fn labeled_bindings(path: &str) -> Query<'_> {
+    let fields = ["metadata.name", "metadata.namespace", "roleRef", "subjects"];
+    Query::new(path, ListParams::default().labels(LABEL), Projection::new(&fields, MAX_BINDING_BYTES))
 }
 
 /// Why a round has not brought the bindings up to date.
@@ -211,21 +218,27 @@ enum RoundError {
     Timeout,
 }
 
+async fn send(
+    client: &Client,
+    method: Method,
+    path: &str,
+    content_type: &str,
+    body: String,
+) -> kube::Result<()> {
+    bounded::write(client, bounded::request(method, path, content_type, body)?).await
+}
+
 /// Tries every change, and returns the first failure.
 async fn write(client: &Client, plan: &Plan) -> Result<(), RequestError> {
-    let send = async |method, path: &str, content_type, body| {
-        bounded::write(client, bounded::request(method, path, content_type, body)?).await
-    };
-
     let mut result = Ok(());
     for path in &plan.delete {
-        let deleted = send(Method::DELETE, path, "application/json", String::new()).await;
+        let deleted = send(client, Method::DELETE, path, "application/json", String::new()).await;
         result = result.and(deleted.map_err(|error| failed(&format!("delete {path}"), error)));
     }
 
     for (path, body) in &plan.apply {
         let url = format!("{path}?fieldManager={FIELD_MANAGER}&force=true");
-        let applied = send(Method::PATCH, &url, bounded::APPLY, body.to_string()).await;
+        let applied = send(client, Method::PATCH, &url, bounded::APPLY, body.to_string()).await;
         let action = format!("apply the binding {}", body["metadata"]["name"]);
         result = result.and(applied.map_err(|error| failed(&action, error)));
     }

@@ -49,8 +49,8 @@ const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilotho
 /// Reconciles all objects forever, with endpoint addresses from `source`. The future can be dropped
 /// at any time.
 pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &EndpointSource, context: &Context) {
-    let last = RefCell::new(Last {
-        good: None,
+    let recent = RefCell::new(RecentRounds {
+        last_good: None,
         denied_since: None,
         error: "the first round has not finished".to_owned(),
     });
@@ -58,7 +58,7 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
         reconciler,
         source,
         context,
-        last: &last,
+        recent: &recent,
         pauses: RetryDelays::new(),
         file_changes: FileChanges::default(),
         published_number: None,
@@ -67,7 +67,7 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
 
     let reporting = async {
         loop {
-            context.registry.readiness(last.borrow().readiness());
+            context.registry.readiness(recent.borrow().readiness());
             context.registry.next_check(READINESS_INTERVAL).await;
         }
     };
@@ -79,7 +79,7 @@ struct Rounds<'a> {
     reconciler: &'a Reconciler,
     source: &'a EndpointSource,
     context: &'a Context,
-    last: &'a RefCell<Last>,
+    recent: &'a RefCell<RecentRounds>,
     pauses: RetryDelays,
     file_changes: FileChanges,
     /// The sequence number of the valid admin kubeconfigs, as the certificate authority has published it.
@@ -91,7 +91,7 @@ struct Rounds<'a> {
 impl Rounds<'_> {
     async fn run(&mut self) {
         loop {
-            let (addresses, inputs) = self.read_inputs().await;
+            let (addresses, inputs) = self.refresh_inputs().await;
             let objects = inputs.desired();
             let drift = Drift::from_now(self.reconciler, &objects).await;
             let outcomes = self.reconciler.round(&objects).await;
@@ -125,8 +125,9 @@ impl Rounds<'_> {
         }
     }
 
-    /// Returns the result of the search for the API servers' addresses, and the inputs of a round.
-    async fn read_inputs(&mut self) -> (Result<Found, AddressError>, HostedObjects) {
+    /// Looks up the API servers' addresses, reports a missing DNS record, and rereads changed files.
+    /// Returns the result of the lookup, and the inputs of a round.
+    async fn refresh_inputs(&mut self) -> (Result<Found, AddressError>, HostedObjects) {
         let Context { config, published, registry, .. } = self.context;
 
         let addresses = self.source.addresses().await;
@@ -185,11 +186,15 @@ impl Rounds<'_> {
     /// least [`ROUND_INTERVAL`]. The service stays ready in the meantime.
     async fn until_change(&mut self, drift: Drift, applied: &HostedObjects, outcomes: &[Outcome]) {
         let reconciler = self.reconciler;
-        let has_drifted = async { tokio::join!(drift.wait(reconciler), sleep(ROUND_INTERVAL)) };
+        let drifted = async { tokio::join!(drift.wait(reconciler), sleep(ROUND_INTERVAL)) };
 
-        let has_other_inputs = async {
+        let inputs_changed = async {
             sleep(ROUND_INTERVAL).await;
-            while matches!(self.read_inputs().await, (Ok(_), inputs) if inputs == *applied) {
+            loop {
+                let (addresses, inputs) = self.refresh_inputs().await;
+                if addresses.is_err() || inputs != *applied {
+                    return;
+                }
                 self.report_success(outcomes);
                 base_wait::next_tick(SLOW_INTERVAL).await;
             }
@@ -197,16 +202,16 @@ impl Rounds<'_> {
 
         tokio::select! {
             biased;
-            _ = has_drifted => {}
-            () = has_other_inputs => {}
+            _ = drifted => {}
+            () = inputs_changed => {}
         }
     }
 
     fn report_success(&self, outcomes: &[Outcome]) {
-        let mut last = self.last.borrow_mut();
-        last.good = Some(Instant::now());
-        last.denied_since = None;
-        last.error.clear();
+        let mut recent = self.recent.borrow_mut();
+        recent.last_good = Some(Instant::now());
+        recent.denied_since = None;
+        recent.error.clear();
 
         let registry = &self.context.registry;
         checks::OBJECTS.report(registry, "");
@@ -226,16 +231,17 @@ impl Rounds<'_> {
         let is_reported = is_denied && probed.elapsed() < SLOW_AFTER;
         checks::OBJECTS.report_failure(registry, is_reported.then(|| failure.clone()));
 
-        let mut last = self.last.borrow_mut();
-        if last.tolerate(is_denied) {
+        let mut recent = self.recent.borrow_mut();
+        let is_tolerated = recent.record_failure(is_denied);
+        if is_tolerated {
             registry.enter(State::Running, failure.message());
         }
 
-        if last.error != failure.message() {
+        if recent.error != failure.message() {
             tracing::info!(error = failure.message(), "reconciliation failed; retrying");
             registry.observed(failure.message());
         }
-        last.error = failure.to_string();
+        recent.error = failure.to_string();
     }
 }
 
@@ -243,7 +249,7 @@ impl Rounds<'_> {
 struct RetryDelays {
     backoff: Backoff,
     /// Consecutive failed rounds in which the API server responded.
-    responded: u32,
+    rounds_with_response: u32,
     /// Only a start needs fast retries. Later, they would add to the load of a failing API server.
     has_succeeded: bool,
 }
@@ -252,15 +258,15 @@ impl RetryDelays {
     fn new() -> Self {
         Self {
             backoff: Backoff::growing(FIRST_BACKOFF, MAX_BACKOFF, BACKOFF_GROWTH),
-            responded: 0,
+            rounds_with_response: 0,
             has_succeeded: false,
         }
     }
 
     /// Returns the pause after a failed round. `responded` is whether the API server responded in it.
     fn next(&mut self, responded: bool) -> Duration {
-        self.responded = if responded { self.responded.saturating_add(1) } else { 0 };
-        if self.has_succeeded || self.responded > FAST_RETRY_ROUNDS {
+        self.rounds_with_response = if responded { self.rounds_with_response.saturating_add(1) } else { 0 };
+        if self.has_succeeded || self.rounds_with_response > FAST_RETRY_ROUNDS {
             ROUND_INTERVAL
         } else {
             self.backoff.next_delay()
@@ -269,19 +275,19 @@ impl RetryDelays {
 }
 
 /// The results of the latest rounds, which decide readiness.
-struct Last {
+struct RecentRounds {
     /// When the objects were last correct, or their denial was last tolerated.
-    good: Option<Instant>,
+    last_good: Option<Instant>,
     /// Since when every round has been denied.
     denied_since: Option<Instant>,
     /// Why the last round failed. Empty after a success.
     error: String,
 }
 
-impl Last {
+impl RecentRounds {
     /// Records a failed round. Returns whether it counts as a success for readiness
     /// (`docs/design/supervisors.md#denials`).
-    fn tolerate(&mut self, is_denied: bool) -> bool {
+    fn record_failure(&mut self, is_denied: bool) -> bool {
         if !is_denied {
             self.denied_since = None;
             return false;
@@ -290,13 +296,13 @@ impl Last {
         let denied_since = *self.denied_since.get_or_insert_with(Instant::now);
         let is_tolerated = self.readiness().passed() || denied_since.elapsed() >= DENIAL_PATIENCE;
         if is_tolerated {
-            self.good = Some(Instant::now());
+            self.last_good = Some(Instant::now());
         }
         is_tolerated
     }
 
     fn readiness(&self) -> ProbeOutcome {
-        match self.good {
+        match self.last_good {
             Some(good) if good.elapsed() <= READY_FOR => ProbeOutcome::Passed,
             _ => ProbeOutcome::Failed(self.error.clone()),
         }
@@ -338,23 +344,23 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_successful_round_keeps_the_service_ready_for_thirty_seconds() {
-        let mut last = Last { good: None, denied_since: None, error: "not yet".to_owned() };
-        assert_eq!(last.readiness(), ProbeOutcome::Failed("not yet".to_owned()));
-        last.good = Some(Instant::now());
+        let mut recent = RecentRounds { last_good: None, denied_since: None, error: "not yet".to_owned() };
+        assert_eq!(recent.readiness(), ProbeOutcome::Failed("not yet".to_owned()));
+        recent.last_good = Some(Instant::now());
         tokio::time::advance(Duration::from_secs(30)).await;
-        assert_eq!(last.readiness(), ProbeOutcome::Passed);
+        assert_eq!(recent.readiness(), ProbeOutcome::Passed);
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert!(!last.readiness().passed());
+        assert!(!recent.readiness().passed());
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_lasting_denial_makes_a_failing_service_ready() {
-        let mut last = Last { good: None, denied_since: None, error: String::new() };
+        let mut recent = RecentRounds { last_good: None, denied_since: None, error: String::new() };
         let rounds =
             [(false, false), (true, false), (false, false), (true, false), (true, true), (false, false)];
         for (is_denied, is_ready) in rounds {
-            last.tolerate(is_denied);
-            assert_eq!(last.readiness().passed(), is_ready);
+            recent.record_failure(is_denied);
+            assert_eq!(recent.readiness().passed(), is_ready);
             tokio::time::advance(2 * READY_FOR).await;
         }
     }

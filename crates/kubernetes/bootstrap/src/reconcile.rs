@@ -227,7 +227,7 @@ impl Reconciler {
     }
 
     async fn reconcile(&self, client: &Client, desired: &Desired) -> kube::Result<Outcome> {
-        let live = bounded::get(client, &desired.path(), &fields(desired)).await?;
+        let live = bounded::get(client, &desired.path(), &projection(desired)).await?;
         self.has_read.set(true);
         if desired.exists {
             self.ensure_present(client, desired, live.as_ref()).await
@@ -247,16 +247,20 @@ impl Reconciler {
     ) -> kube::Result<Outcome> {
         let path = desired.path();
         // An absent object counts as reached only after its Event was published, see below.
-        let is_reported = self.reached(desired).is_some();
+        let mut is_reported = self.reached(desired).is_some();
         self.reached.borrow_mut().remove(&path);
 
         let Some(live) = live.filter(may_delete) else { return Ok(Outcome::Unchanged) };
 
         if let Some(workload_path) = &desired.configures {
             // Without our workload, the tenant's own may be using the object.
-            let workload = bounded::get(client, workload_path, &fields(desired)).await?;
-            if is_edited(&live) || !workload.as_ref().is_some_and(may_delete) {
-                if is_reported || kept_event(desired, &live).publish(client).await {
+            let workload = bounded::get(client, workload_path, &projection(desired)).await?;
+            let has_our_workload = workload.as_ref().is_some_and(may_delete);
+            if is_edited(&live) || !has_our_workload {
+                if !is_reported {
+                    is_reported = kept_event(desired, &live).publish(client).await;
+                }
+                if is_reported {
                     self.remember(desired, None);
                 }
                 return Ok(Outcome::Unchanged);
@@ -337,7 +341,7 @@ pub(crate) struct Conflicts {
 pub(crate) async fn conflicts(client: &Client, desired: &Desired, body: &str) -> kube::Result<Conflicts> {
     let path = format!("{}?fieldManager={MANIFESTS_MANAGER}&dryRun=All", desired.path());
     let dry_run = request(Method::PATCH, &path, APPLY, body.to_owned())?;
-    let result = bounded::send(client, dry_run, &fields(desired)).await;
+    let result = bounded::send(client, dry_run, &projection(desired)).await;
     let Some(conflict) = rejection_with(StatusCode::CONFLICT, &result) else {
         return result.map(|_| Conflicts::default());
     };
@@ -353,7 +357,7 @@ pub(crate) async fn conflicts(client: &Client, desired: &Desired, body: &str) ->
 
 /// Returns whether the object exists, and has no field from `manager`.
 pub(crate) async fn is_released(client: &Client, desired: &Desired, manager: &str) -> kube::Result<bool> {
-    let live = bounded::get(client, &desired.path(), &fields(desired)).await?;
+    let live = bounded::get(client, &desired.path(), &projection(desired)).await?;
     Ok(live.is_some_and(|live| !is_managed_by(&live, manager)))
 }
 
@@ -377,12 +381,12 @@ fn must_take_back(live: &Projected, desired: &Desired) -> bool {
 async fn take_back(client: &Client, desired: &Desired, live: &Projected) -> kube::Result<()> {
     if !is_managed_by(live, FIELD_MANAGER) {
         // The desired fields go first, because the object would be invalid with neither set of fields.
-        let merged = apply(client, desired, &desired.body, true).await;
+        let merged = apply(client, desired, &desired.body, OnConflict::Force).await;
         if rejection_with(StatusCode::UNPROCESSABLE_ENTITY, &merged).is_some() {
             // The replacement has another selector, for example.
             check_creation(client, desired).await?;
             delete(client, &desired.path(), live).await?;
-            return apply(client, desired, &desired.body, true).await.map(drop);
+            return apply(client, desired, &desired.body, OnConflict::Force).await.map(drop);
         }
         merged?;
     }
@@ -399,7 +403,7 @@ async fn check_creation(client: &Client, desired: &Desired) -> kube::Result<()> 
     let collection = path.rsplit_once('/').unwrap_or_default().0;
     let url = format!("{collection}?dryRun=All");
     let dry_run = request(Method::POST, &url, "application/json", desired.body.to_string())?;
-    let result = bounded::send(client, dry_run, &fields(desired)).await;
+    let result = bounded::send(client, dry_run, &projection(desired)).await;
     if rejection_with(StatusCode::CONFLICT, &result).is_some() { Ok(()) } else { result.map(drop) }
 }
 
@@ -422,14 +426,14 @@ async fn repair(client: &Client, desired: &Desired, live: Option<&Projected>) ->
         edits::give_way(&mut body, &desired.editable, edits::replaced_values(&live.value));
     }
     let mut reverted_fields = Vec::new();
-    let mut result = apply(client, desired, &body, false).await;
+    let mut result = apply(client, desired, &body, OnConflict::Fail).await;
 
     // The first apply has no force, so that the API server names the fields that a tenant has
     // changed.
     if let Some(conflict) = rejection_with(StatusCode::CONFLICT, &result) {
         reverted_fields = edits::give_way(&mut body, &desired.editable, conflicting_fields(conflict));
-        let force = !reverted_fields.is_empty();
-        result = apply(client, desired, &body, force).await;
+        let on_conflict = if reverted_fields.is_empty() { OnConflict::Fail } else { OnConflict::Force };
+        result = apply(client, desired, &body, on_conflict).await;
     }
 
     // Replace the object if an immutable field differs. The status alone does not show that,
@@ -439,16 +443,29 @@ async fn repair(client: &Client, desired: &Desired, live: Option<&Projected>) ->
         && IMMUTABLE_FIELDS.iter().any(|field| live.value[field] != body[field])
     {
         delete(client, &desired.path(), live).await?;
-        result = apply(client, desired, &body, true).await;
+        result = apply(client, desired, &body, OnConflict::Force).await;
     }
     Ok(Repair { stored: result?, body, reverted_fields })
 }
 
-/// Sends a server-side apply. With `force`, it takes fields from other managers.
-async fn apply(client: &Client, desired: &Desired, body: &Value, force: bool) -> kube::Result<Projected> {
+/// What an apply does about a field that another manager has set to another value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnConflict {
+    Fail,
+    Force,
+}
+
+/// Sends a server-side apply.
+async fn apply(
+    client: &Client,
+    desired: &Desired,
+    body: &Value,
+    on_conflict: OnConflict,
+) -> kube::Result<Projected> {
+    let force = on_conflict == OnConflict::Force;
     let path = format!("{}?fieldManager={FIELD_MANAGER}&force={force}", desired.path());
     let apply_request = request(Method::PATCH, &path, APPLY, body.to_string())?;
-    bounded::send(client, apply_request, &fields(desired)).await
+    bounded::send(client, apply_request, &projection(desired)).await
 }
 
 /// Returns the API server's response if it has rejected the request with `code`.
@@ -477,7 +494,7 @@ async fn delete(client: &Client, path: &str, live: &Projected) -> kube::Result<(
 }
 
 /// Returns the fields of a live object that a round reads.
-fn fields(desired: &Desired) -> Projection {
+fn projection(desired: &Desired) -> Projection {
     #[rustfmt::skip]
     let paths = [
         "metadata.uid", "metadata.resourceVersion", "metadata.generation",

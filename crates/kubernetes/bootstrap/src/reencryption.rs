@@ -67,11 +67,11 @@ struct Pass {
     /// The generation of the encryption keys.
     generation: u64,
     /// The number of `resources` that are completely listed.
-    listed: usize,
+    listed_resources: usize,
     /// Where the list of the next one continues.
     continue_token: Option<String>,
     /// The number of objects that this list has after `continue_token`, as far as it is known.
-    unlisted: u64,
+    unlisted_objects: u64,
     /// The resources to re-encrypt, Secrets first.
     resources: Vec<ApiResource>,
     /// The listed objects that are not written yet.
@@ -209,12 +209,11 @@ impl Reencryptor {
     /// renewed.
     async fn reencrypt(&self, pass: &mut Pass) -> Result<(), ReconcileError> {
         let client = kubernetes_client(&self.server, None, &self.identity).map_err(ReconcileError::Client)?;
-        // Until the Secrets, which come first, are listed, each attempt discovers the other
-        // resources again.
-        if pass.listed == 0 {
+        // Until the Secrets are listed, each attempt discovers the other resources again.
+        if !pass.has_listed_secrets() {
             let others = resources::served(&client, &self.resources).await;
             let failed = |source| self.failed(format!("the resources in {}", resources::RECORD), source);
-            pass.resources.truncate(1);
+            pass.resources = vec![secrets()];
             pass.resources.extend(others.map_err(failed)?);
         }
         self.reencrypt_with(&client, pass).await
@@ -231,11 +230,12 @@ impl Reencryptor {
             }
 
             let written = self.reencrypt_one(client, &pass.resources[*resource], namespace, name).await;
-            // After a failure, the object stays at the back of the queue, so that it does not block
-            // the others.
-            pass.left.rotate_left(1);
-            written?;
-            pass.left.pop_back();
+            if let Err(error) = written {
+                // The object moves to the back of the queue, so that it does not block the others.
+                pass.left.rotate_left(1);
+                return Err(error);
+            }
+            pass.left.pop_front();
             pass.written += 1;
 
             if pass.left.is_empty() {
@@ -250,56 +250,66 @@ impl Reencryptor {
     /// created later use the current key anyway.
     async fn list_more(&self, client: &kube::Client, pass: &mut Pass) -> Result<(), ReconcileError> {
         let mut bytes: usize = pass.left.iter().map(entry_bytes).sum();
-        while bytes < MAX_NAME_BYTES
-            && let Some(resource) = pass.resources.get(pass.listed)
-        {
-            let path = format!("{}/{}", api_path(&resource.api_version), resource.plural);
-            let parameters = ListParams {
-                continue_token: pass.continue_token.clone(),
-                limit: Some(page_size(pass.unlisted)),
-                ..ListParams::default()
-            };
-            let fields = Projection::new(&["metadata.namespace", "metadata.name"], 8192);
-            let mut query = Query { metadata_only: true, ..Query::new(&path, parameters, fields) };
-
-            let mut page = Vec::new();
-            let mut add = |object: Projected| {
-                let namespace = object.text("/metadata/namespace").to_owned();
-                let name = object.text("/metadata/name").to_owned();
-                page.push(ListedObject { resource: pass.listed, namespace, name });
-            };
-            let result = query.page(client, &mut add).await;
-            // After a failure, this is 0, so the next page is a small one.
-            pass.unlisted = query.remaining;
-
-            // An aggregated API server can send empty pages or errors forever.
-            if page.is_empty() && pass.continue_token.is_some() {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-
-            match result {
-                Ok(_) => pass.continue_token = query.parameters.continue_token,
-                // A token expires after five to ten minutes. The error has one for the rest of the
-                // list.
-                Err(kube::Error::Api(status)) if status.code == 410 && pass.continue_token.is_some() => {
-                    pass.continue_token = status.metadata.and_then(|it| it.continue_);
-                    continue;
-                }
-                // The tenant has deleted the CustomResourceDefinition. The scan of etcd finds what
-                // remains.
-                Err(kube::Error::Api(status)) if status.code == 404 && pass.listed > 0 => {
-                    pass.continue_token = None;
-                }
-                Err(error) => return Err(self.failed(format!("the list of {}", resource.plural), error)),
-            }
-
-            if pass.continue_token.is_none() {
-                pass.listed += 1;
-            }
+        while bytes < MAX_NAME_BYTES && !pass.has_listed_all() {
+            let page = self.list_page(client, pass).await?;
             bytes += page.iter().map(entry_bytes).sum::<usize>();
             pass.left.extend(page);
         }
         Ok(())
+    }
+
+    /// Returns the next page of the first resource that is not completely listed, and advances the
+    /// position of `pass`.
+    async fn list_page(
+        &self,
+        client: &kube::Client,
+        pass: &mut Pass,
+    ) -> Result<Vec<ListedObject>, ReconcileError> {
+        let resource = &pass.resources[pass.listed_resources];
+        let path = format!("{}/{}", api_path(&resource.api_version), resource.plural);
+        let parameters = ListParams {
+            continue_token: pass.continue_token.clone(),
+            limit: Some(page_size(pass.unlisted_objects)),
+            ..ListParams::default()
+        };
+        let fields = Projection::new(&["metadata.namespace", "metadata.name"], 8192);
+        let mut query = Query { metadata_only: true, ..Query::new(&path, parameters, fields) };
+
+        let mut page = Vec::new();
+        let mut add = |object: Projected| {
+            let namespace = object.text("/metadata/namespace").to_owned();
+            let name = object.text("/metadata/name").to_owned();
+            page.push(ListedObject { resource: pass.listed_resources, namespace, name });
+        };
+        let result = query.page(client, &mut add).await;
+        // After a failure, this is 0, so the next page is a small one.
+        pass.unlisted_objects = query.remaining;
+
+        // An aggregated API server can send empty pages or errors forever.
+        if page.is_empty() && pass.continue_token.is_some() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+
+        match result {
+            Ok(_) => pass.continue_token = query.parameters.continue_token,
+            // A token expires after five to ten minutes. The error has one for the rest of the
+            // list.
+            Err(kube::Error::Api(status)) if status.code == 410 && pass.continue_token.is_some() => {
+                pass.continue_token = status.metadata.and_then(|it| it.continue_);
+                return Ok(Vec::new());
+            }
+            // The tenant has deleted the CustomResourceDefinition. The scan of etcd finds what
+            // remains.
+            Err(kube::Error::Api(status)) if status.code == 404 && pass.has_listed_secrets() => {
+                pass.continue_token = None;
+            }
+            Err(error) => return Err(self.failed(format!("the list of {}", resource.plural), error)),
+        }
+
+        if pass.continue_token.is_none() {
+            pass.listed_resources += 1;
+        }
+        Ok(page)
     }
 
     /// Sends an empty patch. The API server stores the object again if it was encrypted with
@@ -333,6 +343,10 @@ impl Reencryptor {
     }
 }
 
+fn secrets() -> ApiResource {
+    ApiResource::erase::<Secret>(&())
+}
+
 /// Returns the memory of an entry in [`Pass::left`].
 fn entry_bytes(entry: &ListedObject) -> usize {
     size_of_val(entry) + entry.namespace.len() + entry.name.len()
@@ -356,13 +370,12 @@ impl Pass {
         }
         in_progress.get_or_insert_with(|| {
             tracing::info!(generation, "re-encrypting all Secrets with the current key");
-            let resources = vec![ApiResource::erase::<Secret>(&())];
             Self {
                 generation,
-                listed: 0,
+                listed_resources: 0,
                 continue_token: None,
-                unlisted: 0,
-                resources,
+                unlisted_objects: 0,
+                resources: vec![secrets()],
                 left: VecDeque::new(),
                 written: 0,
                 last_failure: None,
@@ -370,10 +383,19 @@ impl Pass {
         })
     }
 
+    /// Secrets are the first of the resources.
+    fn has_listed_secrets(&self) -> bool {
+        self.listed_resources > 0
+    }
+
+    fn has_listed_all(&self) -> bool {
+        self.listed_resources >= self.resources.len()
+    }
+
     /// Returns the progress, for the status.
     fn summary(&self) -> String {
         let mut summary = format!("for generation {} of the encryption keys", self.generation);
-        if self.listed == self.resources.len() {
+        if self.has_listed_all() {
             let left = self.left.len();
             summary = format!("{summary}, {left} of {} left", left + self.written);
         }
@@ -562,7 +584,7 @@ mod tests {
 
         pass.left =
             VecDeque::from([ListedObject { resource: 0, namespace: "n".to_owned(), name: "s".to_owned() }]);
-        (pass.listed, pass.written, pass.last_failure) = (1, 2, Some("refused".to_owned()));
+        (pass.listed_resources, pass.written, pass.last_failure) = (1, 2, Some("refused".to_owned()));
         let status = "for generation 3 of the encryption keys, 1 of 3 left; last failure: refused";
         assert_eq!(Pass::resume(&mut in_progress, 3).summary(), status);
         assert_eq!(Pass::resume(&mut in_progress, 6).summary(), "for generation 6 of the encryption keys");

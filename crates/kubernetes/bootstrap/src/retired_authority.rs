@@ -9,6 +9,7 @@ use std::time::Duration;
 use http::Method;
 use kube::Client;
 use net::failure::Failure;
+use net::health::StatusRegistry;
 use net::tls::{TlsFiles, kubernetes_client};
 use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 use serde_json::json;
@@ -34,42 +35,23 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 /// Follows the requests of the certificate authority forever. The future can be dropped at any time.
 pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, registry, .. }: &Context) {
     let mut files = base_fs::FileChanges::default();
-    // The number of the newest retired CA. Zero means that none has retired.
-    let mut retired = 0;
-    let mut removal = Removal::default();
-    // When to check the ConfigMap next. `None` until a CA retires.
-    let mut due: Option<Instant> = None;
+    // `None` until a CA retires.
+    let mut removal: Option<Removal> = None;
 
     loop {
         if files.take() {
-            retired = RuntimeDirectory::published_generations(published).retired_authority.unwrap_or(0);
-        }
-        if retired > removal.number {
-            removal = Removal { number: retired, deleted: None };
-            due = Some(Instant::now());
+            // Zero means that no CA has retired.
+            let newest = RuntimeDirectory::published_generations(published).retired_authority.unwrap_or(0);
+            let known = removal.as_ref().map_or(0, |it| it.number);
+            if newest > known {
+                removal = Some(Removal { number: newest, deleted: None, due: Instant::now() });
+            }
         }
 
-        // A failed read says nothing about the CA, and other checks report an unavailable API.
-        if due.is_some_and(|at| at <= Instant::now())
-            && let Ok(client) = kubernetes_client(server, None, identity)
-            && let Ok(Ok(live)) = timeout(STEP_TIMEOUT, removal.read(&client)).await
+        if let Some(removal) = &mut removal
+            && removal.due <= Instant::now()
         {
-            let result = timeout(STEP_TIMEOUT, removal.step(&client, live.as_ref())).await;
-            let failure = match result.unwrap_or_else(|elapsed| Err(service_error(elapsed))) {
-                Err(error) => {
-                    Some(Failure::of(&failed(&format!("replace ConfigMap kube-system/{NAME}"), error)))
-                }
-                Ok(Replacement::Pending) => {
-                    Some(Failure::new(format!("ConfigMap kube-system/{NAME} is not replaced yet")))
-                }
-                Ok(Replacement::Complete) => {
-                    registry.key_generation(PublishedGenerations::RETIRED_AUTHORITY, removal.number);
-                    removal.deleted = None;
-                    due = Some(Instant::now() + RESYNC_INTERVAL);
-                    None
-                }
-            };
-            checks::RETIRED_AUTHORITY.report_failure(registry, failure);
+            removal.advance(server, identity, registry).await;
         }
 
         registry.next_check(INTERVAL).await;
@@ -83,24 +65,49 @@ enum Replacement {
 }
 
 /// The progress of the removal of one CA.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Removal {
     /// The sequence number of the retired CA.
     number: u64,
     /// The UID of the deleted ConfigMap. Any other one was created after the CA had retired.
     deleted: Option<String>,
+    /// When to check the ConfigMap next.
+    due: Instant,
 }
 
 impl Removal {
+    /// Reads the ConfigMap, takes one step toward its replacement, and reports the result.
+    async fn advance(&mut self, server: &str, identity: &TlsFiles, registry: &StatusRegistry) {
+        // A failed read says nothing about the CA, and other checks report an unavailable API.
+        let Ok(client) = kubernetes_client(server, None, identity) else { return };
+        let Ok(Ok(live)) = timeout(STEP_TIMEOUT, self.read(&client)).await else { return };
+
+        let result = timeout(STEP_TIMEOUT, self.step(&client, live.as_ref())).await;
+        let failure = match result.unwrap_or_else(|elapsed| Err(service_error(elapsed))) {
+            Err(error) => Some(Failure::of(&failed(&format!("replace ConfigMap kube-system/{NAME}"), error))),
+            Ok(Replacement::Pending) => {
+                Some(Failure::new(format!("ConfigMap kube-system/{NAME} is not replaced yet")))
+            }
+            Ok(Replacement::Complete) => {
+                registry.key_generation(PublishedGenerations::RETIRED_AUTHORITY, self.number);
+                // A ConfigMap that a snapshot brings back must be deleted, not taken for a new one.
+                self.deleted = None;
+                self.due = Instant::now() + RESYNC_INTERVAL;
+                None
+            }
+        };
+        checks::RETIRED_AUTHORITY.report_failure(registry, failure);
+    }
+
     /// Returns the merge patch that adds [`ANNOTATION`].
-    fn mark(&self) -> serde_json::Value {
+    fn annotation_patch(&self) -> serde_json::Value {
         json!({"metadata": {"annotations": {ANNOTATION: self.number.to_string()}}})
     }
 
     /// Reads the ConfigMap's UID and [`ANNOTATION`]. Returns `None` if the ConfigMap does not
     /// exist.
     async fn read(&self, client: &Client) -> kube::Result<Option<Projected>> {
-        let fields = Projection::new(&["metadata.uid"], 8192).with_fields_of(&self.mark());
+        let fields = Projection::new(&["metadata.uid"], 8192).with_fields_of(&self.annotation_patch());
         bounded::get(client, &format!("{CONFIG_MAPS}/{NAME}"), &fields).await
     }
 
@@ -117,7 +124,7 @@ impl Removal {
         let uid = live.text("/metadata/uid");
         let is_recreated = self.deleted.as_ref().is_some_and(|deleted| deleted != uid);
         if is_recreated {
-            let is_marked = bounded::patch(client, &path, &self.mark()).await?;
+            let is_marked = bounded::patch(client, &path, &self.annotation_patch()).await?;
             return Ok(if is_marked { Replacement::Complete } else { Replacement::Pending });
         }
 

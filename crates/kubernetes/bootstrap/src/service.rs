@@ -7,7 +7,7 @@ use base_names::{Component, ReleaseObjects};
 use net::health::ReloadBehavior::OwnClient;
 use net::tls::TlsFiles;
 use pki_certificates::{Authority, Profile, SubjectAltName};
-use supervisor_runtime::config::{Config, ConfigError, ensure, parse};
+use supervisor_runtime::config::{Config, ConfigError, HostPort, ensure, parse};
 use supervisor_runtime::{
     Context, Credentials, Hibernation, RuntimeError, Service, SettingsCheck, SettingsWriter,
 };
@@ -160,17 +160,12 @@ fn node_support(
     context: &Context,
 ) -> Result<NodeSupport, RuntimeError> {
     let Config { advertise, network, nodes, state, cluster_name, .. } = Config::clone(&context.config);
-    let advertised = |address, service: Option<String>, port| match service {
-        Some(name) => {
-            context.management.api().map(|api| Advertised::new(address).with_service(api, &name, port))
-        }
-        None => Ok(Advertised::new(address)),
-    };
 
     // The control plane answers at its own address even if nodes use another.
     let mut reserved_names = advertise.reserved_names;
     reserved_names.extend(advertise.join.address.iter().map(|address| address.host.to_string()));
 
+    let join_address = nodes.join_address.or(advertise.join.address);
     Ok(NodeSupport {
         server,
         identity,
@@ -183,8 +178,8 @@ fn node_support(
         },
         version_record: context.management.store(state.version_record.as_ref())?,
         settings_record,
-        join: advertised(nodes.join_address.or(advertise.join.address), advertise.join.service, "https")?,
-        tunnel: advertised(advertise.konnectivity.address, advertise.konnectivity.service, "agent")?,
+        join: advertised(join_address, advertise.join.service, "https", context)?,
+        tunnel: advertised(advertise.konnectivity.address, advertise.konnectivity.service, "agent", context)?,
         release: match &context.config.management.release {
             Some(name) => Some((context.management.api()?, ReleaseObjects::of(name))),
             None => None,
@@ -192,6 +187,19 @@ fn node_support(
         settings: Arc::clone(&context.config),
         reserved_names,
     })
+}
+
+/// Returns the source of an address for nodes: the `given` one, or else the port `port_name` of the
+/// Service `service`.
+fn advertised(
+    given: Option<HostPort>,
+    service: Option<String>,
+    port_name: &'static str,
+    context: &Context,
+) -> Result<Advertised, RuntimeError> {
+    let Some(service) = service else { return Ok(Advertised::new(given)) };
+    let api = context.management.api()?;
+    Ok(Advertised::new(given).with_service(api, &service, port_name))
 }
 
 /// Validates an entry of `advertise.endpoints.names`, which must not be an IP address.

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use base_names::{Component, ReleaseObjects, labels};
 use base_wait::{Backoff, next_tick};
-use futures_util::future::{join, join_all, try_join_all};
+use futures_util::StreamExt as _;
+use futures_util::future::{join, join_all};
+use futures_util::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::Pod;
 use net::health::{HealthClient, HealthClientError, Problem, Reason, StatusRegistry};
 use net::management_api::{Evicted, ManagementApi, ManagementError, evict, list};
@@ -107,15 +109,15 @@ impl Monitor {
     async fn monitor(&self) -> Infallible {
         let mut planner = Planner::default();
         let mut backoff = Backoff::growing(Duration::from_millis(100), LONGEST_RETRY, 2.0);
-        // The address whose connection has just broken. `investigate` confirms it with a probe.
+        // The address whose connection has just broken. A probe confirms that before an eviction.
         let mut disconnected = None;
 
         loop {
             let failed = match disconnected.take() {
                 Some(address) => vec![address],
-                None => self.unresponsive().await,
+                None => self.probe_monitored().await,
             };
-            let problem = blocked_eviction(self.investigate(&failed, &mut planner).await);
+            let problem = blocked_eviction(self.evict_unreachable(&failed, &mut planner).await);
             self.registry.problem("eviction", problem.clone());
 
             if problem.is_some() {
@@ -133,7 +135,7 @@ impl Monitor {
     }
 
     /// Probes all monitored addresses, and returns those that fail.
-    async fn unresponsive(&self) -> Vec<IpAddr> {
+    async fn probe_monitored(&self) -> Vec<IpAddr> {
         let monitored = self.monitored.borrow().clone();
         let probe_address = async |address| {
             if self.client.is_alive(&health_url(address)).await { None } else { Some(address) }
@@ -145,25 +147,28 @@ impl Monitor {
     /// keepalives find a dead node as fast as requests would, and wake neither process.
     async fn next_disconnect(&self) -> Option<IpAddr> {
         let monitored = self.monitored.borrow().clone();
-        // Ends only with an error, so that `try_join_all` returns the first broken connection.
-        let hold = async |address| {
-            loop {
-                let next_request = Instant::now() + PROBE_INTERVAL;
-                if !self.client.hold(&health_url(address)).await {
-                    return Err::<(), _>(address);
-                }
-                tokio::time::sleep_until(next_request).await;
-            }
-        };
+        let mut connections: FuturesUnordered<_> =
+            monitored.into_iter().map(|address| self.until_disconnected(address)).collect();
 
         tokio::select! {
-            Err(address) = try_join_all(monitored.into_iter().map(hold)) => Some(address),
+            Some(address) = connections.next() => Some(address),
             () = self.discovered.notified() => None,
         }
     }
 
+    /// Keeps a connection to `address` open, and returns the address when that fails.
+    async fn until_disconnected(&self, address: IpAddr) -> IpAddr {
+        loop {
+            let next_request = Instant::now() + PROBE_INTERVAL;
+            if !self.client.hold(&health_url(address)).await {
+                return address;
+            }
+            tokio::time::sleep_until(next_request).await;
+        }
+    }
+
     /// Evicts the Pods with the `failed` addresses. Returns those that remain.
-    async fn investigate(
+    async fn evict_unreachable(
         &self,
         failed: &[IpAddr],
         planner: &mut Planner,
@@ -182,7 +187,7 @@ impl Monitor {
 
         // All addresses are probed again. A connection can break because of one lost packet, and a
         // dead node can have further Pods.
-        let ((), confirmed) = join(probe(&mut all), self.unresponsive()).await;
+        let ((), confirmed) = join(probe(&mut all), self.probe_monitored()).await;
         // The statuses come second, so that a Pod has had time to notice that it has lost etcd.
         self.wait_for_survivors(&mut all, &confirmed, planner).await;
 
@@ -254,7 +259,7 @@ struct Remaining {
     obstacle: String,
 }
 
-/// Returns the problem for a result of [`Monitor::investigate`], unless nothing remains to evict.
+/// Returns the problem for a result of [`Monitor::evict_unreachable`], unless nothing remains to evict.
 fn blocked_eviction(result: Result<Vec<Remaining>, ManagementError>) -> Option<Problem> {
     const ACTION: &str = "evict unreachable Pods";
     const REMEDY: &str = "check the Pod's node; if it is dead, delete the Node object";

@@ -79,7 +79,8 @@ impl StrandedPods {
         Ok(())
     }
 
-    /// Returns the planner's input, or `None` if no Pod may be replaced.
+    /// Returns the planner's input, or `None` if no Pod may be replaced. Reports a deleted claim or an
+    /// unfinished restore that keeps a Pod.
     async fn observe(&self) -> Result<Option<View>, ManagementError> {
         let any_member =
             format!("http://{}.{}.svc:{}", self.objects.etcd_peers(), self.api.namespace(), ports::HEALTH);
@@ -95,15 +96,7 @@ impl StrandedPods {
         let mut members =
             join_all(pods.iter().map(async |pod| member_pod(pod, self.status(pod).await.as_ref()))).await;
 
-        // A terminating claim is deleted together with its Pod, like an ephemeral volume.
-        let mut problem = None;
-        for member in &mut members {
-            if is_claim_terminating(&self.api, &member.name).await? {
-                member.ephemeral = true;
-                problem = Some(deleted_claim(&member.name));
-            }
-        }
-        self.registry.problem(CLAIM_CHECK, problem);
+        self.mark_and_report_deleted_claims(&mut members).await?;
 
         // Read last, so that it is at least as recent as the state of the Pods.
         let is_bootstrapped = find::<ConfigMap>(&self.api, &self.objects.cluster_record()).await?.is_some();
@@ -120,6 +113,20 @@ impl StrandedPods {
             is_bootstrapped,
             pods: members,
         }))
+    }
+
+    /// Marks the members whose volume claim is terminating as ephemeral, because such a claim is
+    /// deleted together with its Pod. The problem names the last of them.
+    async fn mark_and_report_deleted_claims(&self, members: &mut [MemberPod]) -> Result<(), ManagementError> {
+        let mut problem = None;
+        for member in members {
+            if is_claim_terminating(&self.api, &member.name).await? {
+                member.ephemeral = true;
+                problem = Some(deleted_claim(&member.name));
+            }
+        }
+        self.registry.problem(CLAIM_CHECK, problem);
+        Ok(())
     }
 
     /// Returns the status of the Pod's supervisor. `None` if the Pod has no address, does not

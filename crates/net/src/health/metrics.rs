@@ -94,20 +94,17 @@ fn supervisor_metrics(document: &StatusDocument) -> Registry {
     }
     registry.register("state", "Lifecycle state: 1 for the current state and 0 for all others", state);
 
-    let since = Gauge::<i64>::default();
-    since.set(document.since.unix_timestamp());
+    let since = gauge(document.since.unix_timestamp());
     registry.register(
         "state_since_timestamp_seconds",
         "Unix time at which the current state was entered",
         since,
     );
 
-    let ready = Gauge::<i64>::default();
-    ready.set(i64::from(document.ready));
+    let ready = gauge(document.ready);
     registry.register("ready", "Readiness: 1 if the instance is ready and 0 if not", ready);
 
-    let frozen = Gauge::<i64>::default();
-    frozen.set(i64::from(document.signals.frozen));
+    let frozen = gauge(document.signals.frozen);
     registry.register("frozen", "Hibernation: 1 if the child is frozen and 0 if not", frozen);
 
     registry.register(
@@ -146,8 +143,7 @@ fn supervisor_metrics(document: &StatusDocument) -> Registry {
         renewal,
     );
 
-    let rejected = Gauge::<i64>::default();
-    rejected.set(i64::try_from(document.rejected_files.len()).unwrap_or(i64::MAX));
+    let rejected = gauge(saturated(document.rejected_files.len()));
     registry.register(
         "rejected_files",
         "Number of certificates, trust bundles and keys whose files are missing or rejected",
@@ -156,9 +152,7 @@ fn supervisor_metrics(document: &StatusDocument) -> Registry {
 
     let generations = Family::<KeySetLabel, Gauge>::default();
     for (name, generation) in &document.key_generations {
-        generations
-            .get_or_create(&KeySetLabel { key_set: name.clone() })
-            .set(i64::try_from(*generation).unwrap_or(i64::MAX));
+        generations.get_or_create(&KeySetLabel { key_set: name.clone() }).set(saturated(*generation));
     }
     registry.register(
         "key_generation",
@@ -187,14 +181,16 @@ fn problem_metrics(document: &StatusDocument) -> Registry {
 
 fn node_metrics(outage: NodeOutage) -> Registry {
     let mut registry = Registry::with_prefix("pilothouse_nodes");
-    for (name, help, value) in [
-        ("unreachable", "Number of nodes that stopped sending heartbeats together", outage.unreachable),
-        ("guarded", "Number of unreachable nodes that the outage guard keeps ready", outage.guarded),
-    ] {
-        let gauge = Gauge::<i64>::default();
-        gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
-        registry.register(name, help, gauge);
-    }
+    registry.register(
+        "unreachable",
+        "Number of nodes that stopped sending heartbeats together",
+        gauge(saturated(outage.unreachable)),
+    );
+    registry.register(
+        "guarded",
+        "Number of unreachable nodes that the outage guard keeps ready",
+        gauge(saturated(outage.guarded)),
+    );
     registry
 }
 
@@ -205,36 +201,38 @@ fn backup_metrics(backup: &BackupStatus) -> Registry {
     rpo.set(backup.rpo_seconds);
     registry.register("rpo_seconds", "Age of the oldest change that is not backed up, or 0", rpo);
 
-    let unix = |time: Option<time::OffsetDateTime>| time.map_or(0, time::OffsetDateTime::unix_timestamp);
-    for (name, help, value) in [
-        (
-            "earliest_restorable_timestamp_seconds",
-            "Earliest restorable Unix time, or 0",
-            unix(backup.earliest),
-        ),
-        ("latest_restorable_timestamp_seconds", "Latest restorable Unix time, or 0", unix(backup.latest)),
-        ("gaps", "Number of periods that cannot be restored", i64::from(backup.gaps)),
-        ("last_base_timestamp_seconds", "Unix time of the newest base, or 0", unix(backup.last_base)),
-        (
-            "last_verification_timestamp_seconds",
-            "Unix time of the last verification that found no damage, or 0",
-            unix(backup.last_verification),
-        ),
-        (
-            "verification_failed",
-            "1 if the last verification found damage, and 0 if not",
-            i64::from(backup.verification_failure.is_some()),
-        ),
-        (
-            "task_failing",
-            "1 while a task such as a base, retention or the clock check fails",
-            i64::from(backup.failure.is_some()),
-        ),
-    ] {
-        let gauge = Gauge::<i64>::default();
-        gauge.set(value);
-        registry.register(name, help, gauge);
-    }
+    registry.register(
+        "earliest_restorable_timestamp_seconds",
+        "Earliest restorable Unix time, or 0",
+        time_gauge(backup.earliest),
+    );
+    registry.register(
+        "latest_restorable_timestamp_seconds",
+        "Latest restorable Unix time, or 0",
+        time_gauge(backup.latest),
+    );
+    registry.register("gaps", "Number of periods that cannot be restored", gauge(backup.gaps));
+    registry.register(
+        "last_base_timestamp_seconds",
+        "Unix time of the newest base, or 0",
+        time_gauge(backup.last_base),
+    );
+
+    registry.register(
+        "last_verification_timestamp_seconds",
+        "Unix time of the last verification that found no damage, or 0",
+        time_gauge(backup.last_verification),
+    );
+    registry.register(
+        "verification_failed",
+        "1 if the last verification found damage, and 0 if not",
+        gauge(backup.verification_failure.is_some()),
+    );
+    registry.register(
+        "task_failing",
+        "1 while a task such as a base, retention or the clock check fails",
+        gauge(backup.failure.is_some()),
+    );
 
     registry.register(
         "uploads",
@@ -242,6 +240,22 @@ fn backup_metrics(backup: &BackupStatus) -> Registry {
         counter(backup.uploads),
     );
     registry
+}
+
+fn gauge(value: impl Into<i64>) -> Gauge {
+    let gauge = Gauge::<i64>::default();
+    gauge.set(value.into());
+    gauge
+}
+
+/// Returns a gauge with a Unix time, or with 0 if there is none.
+fn time_gauge(at: Option<time::OffsetDateTime>) -> Gauge {
+    gauge(at.map_or(0, time::OffsetDateTime::unix_timestamp))
+}
+
+/// Converts a count to the value of a gauge. One that is too large becomes the largest value.
+fn saturated(count: impl TryInto<i64>) -> i64 {
+    count.try_into().unwrap_or(i64::MAX)
 }
 
 fn counter(value: impl Into<u64>) -> Counter {

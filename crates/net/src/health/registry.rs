@@ -79,18 +79,39 @@ impl Inner {
         self.created.elapsed()
     }
 
-    /// Decides whether periodic checks slow down, and returns that decision.
-    fn update_pace(&mut self, is_healthy: bool) -> bool {
-        if is_healthy {
-            self.healthy_since.get_or_insert_with(Instant::now);
-        } else {
-            self.healthy_since = None;
-        }
-
+    /// Decides whether periodic checks slow down, and tells the tasks that wait for their next one.
+    fn update_pace(&self) {
         let saves_power = self.low_power && self.healthy_since.is_some_and(|at| at.elapsed() >= SLOW_AFTER);
         let slow = saves_power || self.document.state == State::Asleep;
-        self.checks_slowly.send_if_modified(|it| std::mem::replace(it, slow) != slow);
-        slow
+        if *self.checks_slowly.borrow() != slow {
+            self.checks_slowly.send_replace(slow);
+        }
+    }
+
+    /// Ends power saving until the instance has been healthy for another [`SLOW_AFTER`].
+    fn stop_saving_power(&mut self) {
+        self.healthy_since = None;
+        self.update_pace();
+    }
+
+    /// Sets the pace of the checks after a readiness probe, and how long its result is valid.
+    fn pace_after_probe(&mut self, result: &ProbeOutcome) {
+        let StatusDocument { state, signals, .. } = &self.document;
+        let is_healthy = result.passed() && *state == State::Running && !signals.is_slow();
+        if is_healthy {
+            self.healthy_since.get_or_insert_with(Instant::now);
+            self.update_pace();
+        } else {
+            self.stop_saving_power();
+        }
+
+        // Supervisors that are short of CPU report late. That must not take all API servers out of
+        // their Service.
+        let is_api_server = self.document.component == Component::KubeApiserver;
+        let checks_slowly = *self.checks_slowly.borrow();
+        let delay = if checks_slowly || is_api_server { SLOW_INTERVAL } else { Duration::ZERO };
+        self.probed_at = Instant::now();
+        self.max_readiness_age = MAX_READINESS_AGE + delay;
     }
 
     /// Records that the state changes. Call this while the document still has the old state.
@@ -193,7 +214,7 @@ impl StatusRegistry {
         inner.document.state = state;
         reason.clone_into(&mut inner.document.reason);
         if !matches!(state, State::Running) {
-            inner.update_pace(false);
+            inner.stop_saving_power();
             inner.document.ready = false;
             reason.clone_into(&mut inner.document.not_ready_reason);
         }
@@ -225,16 +246,7 @@ impl StatusRegistry {
     pub fn readiness(&self, result: ProbeOutcome) {
         let mut inner = self.lock();
         let ready = result.passed();
-        let StatusDocument { state, signals, component, .. } = &inner.document;
-        let is_healthy = ready && *state == State::Running && !signals.is_slow();
-        let is_api_server = *component == Component::KubeApiserver;
-        let checks_slowly = inner.update_pace(is_healthy);
-
-        // Supervisors that are short of CPU report late. That must not take all API servers out of
-        // their Service.
-        let delay = if checks_slowly || is_api_server { SLOW_INTERVAL } else { Duration::ZERO };
-        inner.probed_at = Instant::now();
-        inner.max_readiness_age = MAX_READINESS_AGE + delay;
+        inner.pace_after_probe(&result);
 
         // Clear the observation only if it was the reason for not being ready. Others still apply,
         // such as what a delayed restart is waiting for.
@@ -251,8 +263,10 @@ impl StatusRegistry {
         let is_running = inner.document.state == State::Running;
         // An etcd member is expected not to be ready while it is being defragmented.
         let should_be_ready = is_running && !inner.document.signals.defragmenting;
-        let event = if has_changed {
-            Some(inner.unready.change(ready, is_running, now))
+        let event = if has_changed && ready {
+            Some(inner.unready.become_ready(now))
+        } else if has_changed {
+            Some(inner.unready.become_unready(is_running, now))
         } else if should_be_ready {
             inner.unready.stay_unready(now)
         } else {
@@ -477,7 +491,7 @@ impl StatusRegistry {
         inner.low_power = low_power;
         if !low_power {
             // Return to the normal pace now, instead of at the next probe.
-            inner.update_pace(false);
+            inner.stop_saving_power();
         }
     }
 

@@ -84,7 +84,7 @@ impl ProblemTracker {
     ) -> Vec<Event> {
         let previous = self.checks.remove(check);
         let Some(problem) = problem else {
-            return self.end(previous.and_then(|it| it.warned)).into_iter().collect();
+            return self.end_event(previous.and_then(|it| it.warned)).into_iter().collect();
         };
 
         let mut current = Reported { problem, grace, since: now, warned: None };
@@ -98,7 +98,7 @@ impl ProblemTracker {
             }
             is_new = previous.problem.reason != current.problem.reason;
             if is_new {
-                events.extend(self.end(previous.warned));
+                events.extend(self.end_event(previous.warned));
             } else if previous.warned.is_some() {
                 current.warned = Some(current.problem.clone());
             }
@@ -138,7 +138,7 @@ impl ProblemTracker {
 
     /// Returns the event for the end of a problem. There is none if the problem had no warning, or
     /// if another check still reports it.
-    fn end(&self, warned: Option<Problem>) -> Option<Event> {
+    fn end_event(&self, warned: Option<Problem>) -> Option<Event> {
         let problem = warned?;
         (!self.has_warned_about(&problem)).then_some(Event::Ended(problem))
     }
@@ -209,17 +209,18 @@ pub(super) struct ReadinessTracker {
 }
 
 impl ReadinessTracker {
-    /// Records a change of readiness.
-    pub(super) fn change(&mut self, is_ready: bool, is_running: bool, now: Duration) -> Event {
-        let lost_at = self.lost_at.take();
-        self.has_left_state = false;
-        if !is_ready {
-            self.lost_at = is_running.then_some(now);
-            return Event::NotReady;
-        }
+    /// Records that the instance has become ready.
+    pub(super) fn become_ready(&mut self, now: Duration) -> Event {
+        let outage_began = self.failed_at.or(self.lost_at);
+        *self = Self::default();
+        Event::Ready(outage_began.map(|at| now.saturating_sub(at)))
+    }
 
-        let began = self.failed_at.take().or(lost_at);
-        Event::Ready(began.map(|at| now.saturating_sub(at)))
+    /// Records that the instance is no longer ready. The loss is timed only if it `is_running`.
+    pub(super) fn become_unready(&mut self, is_running: bool, now: Duration) -> Event {
+        self.lost_at = is_running.then_some(now);
+        self.has_left_state = false;
+        Event::NotReady
     }
 
     /// Records that a running instance is still not ready, and that no planned work explains it.
@@ -232,8 +233,9 @@ impl ReadinessTracker {
             return None;
         }
 
-        let has_warned = self.failed_at.replace(lost_at).is_some();
-        (!has_warned).then_some(Event::StillNotReady(lost_for))
+        let has_warned = self.failed_at.is_some();
+        self.failed_at = Some(lost_at);
+        if has_warned { None } else { Some(Event::StillNotReady(lost_for)) }
     }
 
     /// Records a crash or a kill, which has its own warning.

@@ -25,7 +25,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::http::body::read_whole;
-use crate::http::slots::Slots;
+use crate::http::slots::{Assigned, Slots};
 use crate::tcp_options::set_user_timeout;
 
 /// A complete response.
@@ -108,12 +108,12 @@ async fn accept_until<H, F>(
 {
     let open =
         Rc::new(Connections { slots: RefCell::new(Slots::new(limits.connections)), changed: Notify::new() });
-    let mut connections = JoinSet::new();
+    let mut tasks = JoinSet::new();
 
     loop {
         let (stream, peer) = tokio::select! {
             () = stop.cancelled() => break,
-            Some(_ended) = connections.join_next() => continue,
+            Some(_ended) = tasks.join_next() => continue,
             accepted = accept(&listener, limits) => accepted,
         };
 
@@ -126,7 +126,7 @@ async fn accept_until<H, F>(
         let tls = tls.as_ref().map(|source| source());
         let handler = handler.clone();
         let stop = stop.clone();
-        connections.spawn_local(async move {
+        tasks.spawn_local(async move {
             tokio::select! {
                 // An evicted connection must not start another request.
                 biased;
@@ -140,7 +140,7 @@ async fn accept_until<H, F>(
     }
 
     drop(listener);
-    let all_ended = async { while connections.join_next().await.is_some() {} };
+    let all_ended = async { while tasks.join_next().await.is_some() {} };
     // Connections close after their current request. The timeout drops peers that do not read.
     let _cut = tokio::time::timeout(Duration::from_secs(1), all_ended).await;
 }
@@ -169,7 +169,7 @@ impl Slot {
     async fn take(open: &Rc<Connections>, peer: IpAddr, evict: &CancellationToken) -> Self {
         loop {
             let taken = open.slots.borrow_mut().take(peer, evict.clone());
-            if let Some((number, evicted)) = taken {
+            if let Some(Assigned { number, evicted }) = taken {
                 if let Some(evicted) = evicted {
                     evicted.cancel();
                 }
@@ -188,7 +188,7 @@ impl Drop for Slot {
 }
 
 impl<'a> Busy<'a> {
-    fn of(slot: &'a Slot) -> Self {
+    fn mark(slot: &'a Slot) -> Self {
         slot.open.slots.borrow_mut().set_busy(slot.number, true);
         Self { slot }
     }
@@ -315,7 +315,7 @@ where
         peer,
     };
 
-    let _busy = Busy::of(&slot);
+    let _busy = Busy::mark(&slot);
     Ok(handler(request).await)
 }
 

@@ -24,6 +24,14 @@ struct Occupied<H> {
     handle: H,
 }
 
+/// The slot that a new connection has received.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Assigned<H> {
+    pub(crate) number: u64,
+    /// The handle of the connection that had to make way. The caller must close it.
+    pub(crate) evicted: Option<H>,
+}
+
 /// The connection with the highest priority is evicted. The fields are compared in this order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct EvictionPriority {
@@ -37,16 +45,15 @@ impl<H> Slots<H> {
         Self { capacity, taken: BTreeMap::new(), next: 0 }
     }
 
-    /// Assigns a slot to a new connection. Returns its number and the handle of the evicted
-    /// connection, if any. Returns `None` while all slots are busy.
-    pub(crate) fn take(&mut self, peer: IpAddr, handle: H) -> Option<(u64, Option<H>)> {
+    /// Assigns a slot to a new connection. Returns `None` while all slots are busy.
+    pub(crate) fn take(&mut self, peer: IpAddr, handle: H) -> Option<Assigned<H>> {
         let is_full = self.taken.len() >= self.capacity;
         let evicted = if is_full { Some(self.evict_one()?) } else { None };
 
         let number = self.next;
         self.next += 1;
         self.taken.insert(number, Occupied { peer: peer.to_canonical(), busy: false, handle });
-        Some((number, evicted))
+        Some(Assigned { number, evicted })
     }
 
     /// Releases the slot of a closed connection. An evicted connection has none.
@@ -93,7 +100,7 @@ mod tests {
     #[test]
     fn the_address_with_the_most_slots_loses_its_oldest() {
         let mut slots = Slots::new(3);
-        let mut evicted_by = |peer: IpAddr, name| slots.take(peer, name).unwrap().1;
+        let mut evicted_by = |peer: IpAddr, name| slots.take(peer, name).unwrap().evicted;
         assert_eq!(evicted_by(address(1), "kubelet"), None);
         assert_eq!(evicted_by(address(2), "first"), None);
         assert_eq!(evicted_by("::ffff:192.0.2.2".parse().unwrap(), "second"), None);
@@ -106,24 +113,24 @@ mod tests {
         let mut slots = Slots::new(2);
         slots.take(address(1), "first");
         slots.take(address(2), "second");
-        assert_eq!(slots.take(address(3), "third").unwrap().1, Some("first"));
+        assert_eq!(slots.take(address(3), "third").unwrap().evicted, Some("first"));
     }
 
     #[test]
     fn busy_connections_are_never_evicted() {
         let mut slots = Slots::new(2);
-        let [first, _second] = ["first", "second"].map(|name| slots.take(address(1), name).unwrap().0);
+        let [first, _second] = ["first", "second"].map(|name| slots.take(address(1), name).unwrap().number);
         slots.set_busy(first, true);
-        let (third, evicted) = slots.take(address(1), "third").unwrap();
+        let Assigned { number: third, evicted } = slots.take(address(1), "third").unwrap();
         assert_eq!(evicted, Some("second"));
 
         slots.set_busy(third, true);
         assert_eq!(slots.take(address(1), "fourth"), None);
 
         slots.set_busy(first, false);
-        assert_eq!(slots.take(address(1), "fourth").unwrap().1, Some("first"));
+        assert_eq!(slots.take(address(1), "fourth").unwrap().evicted, Some("first"));
 
         slots.free(third);
-        assert_eq!(slots.take(address(1), "fifth").unwrap().1, None);
+        assert_eq!(slots.take(address(1), "fifth").unwrap().evicted, None);
     }
 }

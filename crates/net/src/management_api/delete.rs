@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, Preconditions};
 
-use crate::management_api::object::{find, with_timeout};
+use crate::management_api::object::{find, send_guarded};
 use crate::management_api::{ManagementApi, ManagementError, Object};
 
 /// Deletes the claim `name`. Kubernetes keeps it for as long as a scheduled Pod uses it.
@@ -35,5 +35,5 @@ async fn delete<K: Object>(
     options: &DeleteParams,
 ) -> Result<(), ManagementError> {
     let objects = api.objects::<K>();
-    with_timeout::<K, _>("delete", api, name, objects.delete(name, options)).await.map(drop)
+    send_guarded::<K, _>("delete", api, name, objects.delete(name, options)).await.map(drop)
 }

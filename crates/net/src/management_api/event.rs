@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ObjectMeta, PostParams};
 
-use crate::management_api::object::with_timeout;
+use crate::management_api::object::send_guarded;
 use crate::management_api::{Creation, ManagementApi, ManagementError};
 
 /// The length at which a message is truncated. The API accepts 1024 bytes (`NoteLengthLimit`), and
@@ -37,7 +37,7 @@ pub async fn create_warning_event(
 
     let objects = api.objects::<Event>();
     let parameters = PostParams::default();
-    match with_timeout::<Event, _>("create", api, &name, objects.create(&parameters, &event)).await {
+    match send_guarded::<Event, _>("create", api, &name, objects.create(&parameters, &event)).await {
         Ok(_) => Ok(Creation::Created),
         Err(error) if error.is_conflict() => Ok(Creation::AlreadyExists),
         Err(error) => Err(error),

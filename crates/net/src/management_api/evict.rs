@@ -7,7 +7,7 @@ use kube::api::PostParams;
 use kube::core::Status;
 
 use crate::management_api::error::EVICT;
-use crate::management_api::object::with_timeout;
+use crate::management_api::object::send_guarded;
 use crate::management_api::{ManagementApi, ManagementError};
 
 /// The result of an eviction request.
@@ -36,7 +36,7 @@ pub async fn evict(api: &ManagementApi, name: &str, uid: &str) -> Result<Evicted
 
     let parameters = PostParams::default();
     let request = pods.create_subresource::<_, Status>("eviction", name, &parameters, &eviction);
-    match with_timeout::<Pod, _>(EVICT, api, name, request).await {
+    match send_guarded::<Pod, _>(EVICT, api, name, request).await {
         Ok(_) => Ok(Evicted::Yes),
         Err(error) if error.is_too_many_requests() => Ok(Evicted::NotNow(error.summary())),
         // 409 means that the UID precondition failed.

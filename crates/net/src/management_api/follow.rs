@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 use kube::api::{ListParams, WatchEvent, WatchParams};
 use tokio::time::Instant;
 
-use crate::management_api::object::{Object, find, with_timeout};
+use crate::management_api::object::{Object, find, send_guarded};
 use crate::management_api::{ManagementApi, ManagementError};
 
 /// The server-side watch timeout, before jitter. Restarting the watch regularly bounds how long it
@@ -130,33 +130,52 @@ async fn list_and_watch<K: Object>(
 ) -> Result<(), ManagementError> {
     let objects = api.objects::<K>();
     let parameters = ListParams::default().labels(labels);
-    let list = with_timeout::<K, _>("list", api, labels, objects.list(&parameters)).await?;
-    let mut version = list.metadata.resource_version.unwrap_or_default();
-    let mut all: BTreeMap<_, _> = list.items.into_iter().map(|it| (it.name_any(), it)).collect();
-    on_update(Ok(&all));
+    let list = send_guarded::<K, _>("list", api, labels, objects.list(&parameters)).await?;
+    let mut listed = Listed {
+        version: list.metadata.resource_version.unwrap_or_default(),
+        by_name: list.items.into_iter().map(|it| (it.name_any(), it)).collect(),
+    };
+    on_update(Ok(&listed.by_name));
 
     loop {
         let began = Instant::now();
-        let from = version.clone();
-        let on_event = |event: WatchEvent<K>| match event {
-            WatchEvent::Added(object) | WatchEvent::Modified(object) => {
-                version = object.resource_version().unwrap_or_default();
-                all.insert(object.name_any(), object);
-                on_update(Ok(&all));
-            }
-            WatchEvent::Deleted(object) => {
-                version = object.resource_version().unwrap_or_default();
-                all.remove(&object.name_any());
-                on_update(Ok(&all));
-            }
-            WatchEvent::Bookmark(bookmark) => version = bookmark.metadata.resource_version,
-            WatchEvent::Error(_) => {}
-        };
-
         let parameters = WatchParams::default().labels(labels);
+        let from = listed.version.clone();
+        let on_event = |event: WatchEvent<K>| listed.apply(event, on_update);
         watch_events(api, labels, parameters, from, None, on_event).await?;
         if began.elapsed() < WATCH_TIMEOUT {
             return Ok(());
+        }
+    }
+}
+
+/// The result of a list, kept up to date by the events of a watch.
+struct Listed<K> {
+    /// The resource version from which the next watch continues.
+    version: String,
+    by_name: BTreeMap<String, K>,
+}
+
+impl<K: Object> Listed<K> {
+    /// Applies `event`, and calls `on_update` if it is about an object.
+    fn apply(
+        &mut self,
+        event: WatchEvent<K>,
+        on_update: &mut impl FnMut(Result<&BTreeMap<String, K>, ManagementError>),
+    ) {
+        match event {
+            WatchEvent::Added(object) | WatchEvent::Modified(object) => {
+                self.version = object.resource_version().unwrap_or_default();
+                self.by_name.insert(object.name_any(), object);
+                on_update(Ok(&self.by_name));
+            }
+            WatchEvent::Deleted(object) => {
+                self.version = object.resource_version().unwrap_or_default();
+                self.by_name.remove(&object.name_any());
+                on_update(Ok(&self.by_name));
+            }
+            WatchEvent::Bookmark(bookmark) => self.version = bookmark.metadata.resource_version,
+            WatchEvent::Error(_) => {}
         }
     }
 }
@@ -171,18 +190,22 @@ async fn watch<K: Object>(
     let parameters = WatchParams::default().fields(&format!("metadata.name={name}"));
     let first_within = exists.then_some(FIRST_EVENT_TIMEOUT);
 
-    let on_event = |event| match event {
-        WatchEvent::Added(object) | WatchEvent::Modified(object) => {
-            *exists = true;
-            on_update(Followed::Present(Box::new(object)));
+    let on_event = |event: WatchEvent<K>| {
+        if let Some(update) = update_from(event) {
+            *exists = matches!(update, Followed::Present(_));
+            on_update(update);
         }
-        WatchEvent::Deleted(_) => {
-            *exists = false;
-            on_update(Followed::Absent);
-        }
-        WatchEvent::Bookmark(_) | WatchEvent::Error(_) => {}
     };
     watch_events(api, name, parameters, FROM_NOW.to_owned(), first_within, on_event).await
+}
+
+/// Returns what `event` says about the followed object, if anything.
+fn update_from<K: Object>(event: WatchEvent<K>) -> Option<Followed<K>> {
+    match event {
+        WatchEvent::Added(object) | WatchEvent::Modified(object) => Some(Followed::Present(Box::new(object))),
+        WatchEvent::Deleted(_) => Some(Followed::Absent),
+        WatchEvent::Bookmark(_) | WatchEvent::Error(_) => None,
+    }
 }
 
 /// Runs one watch from a resource version. It ends early if no object arrives in `first_within`.
@@ -202,7 +225,7 @@ async fn watch_events<K: Object>(
     let timeout = jitter(WATCH_TIMEOUT);
     let objects = api.objects::<K>();
     let parameters = parameters.timeout(timeout.as_secs() as u32);
-    let events = with_timeout::<K, _>("watch", api, what, objects.watch(&parameters, &from)).await?;
+    let events = send_guarded::<K, _>("watch", api, what, objects.watch(&parameters, &from)).await?;
     let mut events = std::pin::pin!(events);
 
     // TCP keepalive does not notice a hung server, or a dead one behind a live proxy.

@@ -49,14 +49,14 @@ impl<K> Object for K where
 /// Returns the object, or `None` if it does not exist.
 pub async fn find<K: Object>(api: &ManagementApi, name: &str) -> Result<Option<K>, ManagementError> {
     let objects = api.objects::<K>();
-    with_timeout::<K, _>("read", api, name, objects.get_opt(name)).await
+    send_guarded::<K, _>("read", api, name, objects.get_opt(name)).await
 }
 
 /// Lists the objects that match the label selector.
 pub async fn list<K: Object>(api: &ManagementApi, labels: &str) -> Result<Vec<K>, ManagementError> {
     let objects = api.objects::<K>();
     let parameters = ListParams::default().labels(labels);
-    with_timeout::<K, _>("list", api, labels, objects.list(&parameters)).await.map(|list| list.items)
+    send_guarded::<K, _>("list", api, labels, objects.list(&parameters)).await.map(|list| list.items)
 }
 
 /// Creates `object` unless it already exists with different content.
@@ -74,7 +74,7 @@ pub async fn create_only<K: Object>(
     let objects = api.objects::<K>();
     let patch = Patch::Apply(object);
 
-    match with_timeout::<K, _>("create", api, &name, objects.patch(&name, &parameters, &patch)).await {
+    match send_guarded::<K, _>("create", api, &name, objects.patch(&name, &parameters, &patch)).await {
         Ok(_) => Ok(Creation::Created),
         Err(error) if error.is_conflict() => Ok(Creation::AlreadyExists),
         Err(error) => Err(error),
@@ -86,7 +86,7 @@ pub async fn create_only<K: Object>(
 pub async fn replace<K: Object>(api: &ManagementApi, object: &K) -> Result<K, ManagementError> {
     let name = object.meta().name.clone().unwrap_or_default();
     let objects = api.objects::<K>();
-    with_timeout::<K, _>("replace", api, &name, objects.replace(&name, &PostParams::default(), object)).await
+    send_guarded::<K, _>("replace", api, &name, objects.replace(&name, &PostParams::default(), object)).await
 }
 
 /// Applies a JSON merge patch to an existing object, or to one of its subresources.
@@ -106,12 +106,12 @@ pub async fn merge_patch<K: Object>(
             None => objects.patch(name, &parameters, &patch).await,
         }
     };
-    with_timeout::<K, _>("patch", api, name, call).await
+    send_guarded::<K, _>("patch", api, name, call).await
 }
 
-/// Sends a request with [`REQUEST_TIMEOUT`], unless the circuit breaker blocks it. `action` and
-/// `name` describe the request in errors.
-pub(crate) async fn with_timeout<K: Object, T>(
+/// Sends a request with [`REQUEST_TIMEOUT`], unless the circuit breaker blocks it. Reports the
+/// outcome to the breaker. `action` and `name` describe the request in errors.
+pub(crate) async fn send_guarded<K: Object, T>(
     action: &'static str,
     api: &ManagementApi,
     name: &str,

@@ -18,16 +18,23 @@ pub(crate) struct ClientHello {
     pub(crate) server_name: Option<String>,
 }
 
-/// Fails if the client sends anything else.
+/// Reads a `ClientHello` of at most [`MAX_BYTES`]. Fails if the client sends anything else.
 pub(crate) async fn read(client: impl AsyncRead + Unpin) -> io::Result<ClientHello> {
     let mut client = client.take(MAX_BYTES);
     let mut bytes = Vec::new();
     let mut parsed = 0;
     let mut acceptor = Box::<Acceptor>::default();
 
-    // The acceptor may take only a part of the bytes, so more are read only once it has all of
-    // them.
-    while parsed < bytes.len() || client.read_buf(&mut bytes).await? > 0 {
+    loop {
+        // The acceptor may take only a part of the bytes, so more are read only once it has all of
+        // them.
+        if parsed == bytes.len() {
+            let received = client.read_buf(&mut bytes).await?;
+            if received == 0 {
+                break;
+            }
+        }
+
         match acceptor.read_tls(&mut &bytes[parsed..])? {
             0 => break,
             count => parsed += count,

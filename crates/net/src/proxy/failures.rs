@@ -36,7 +36,8 @@ impl ConnectFailures {
         self.refusing.send_if_modified(|refusing| refusing.remove(&backend));
     }
 
-    pub(crate) fn refused(&self, backend: SocketAddr, error: &io::Error) {
+    /// Records that an attempt to connect to `backend` has ended with `error`.
+    pub(crate) fn failed(&self, backend: SocketAddr, error: &io::Error) {
         // Only a refusal shows that the backend is terminating. Other errors point to the network.
         if error.kind() == io::ErrorKind::ConnectionRefused {
             self.refusing.send_if_modified(|refusing| refusing.insert(backend));
@@ -83,7 +84,7 @@ mod tests {
         let last_active = Cell::new(began);
         let refuses_after_a_second = async {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            failures.refused(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
+            failures.failed(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
             for _ in 0..9 {
                 last_active.set(Instant::now());
                 tokio::time::sleep(QUIET / 2).await;
@@ -103,8 +104,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn slow_recovered_and_unrelated_backends_keep_their_connections() {
         let failures = ConnectFailures::new(Rc::default(), Some(QUIET));
-        failures.refused(backend(), &of_kind(io::ErrorKind::TimedOut));
-        failures.refused(SocketAddr::from(([10, 0, 0, 1], 2)), &of_kind(io::ErrorKind::ConnectionRefused));
+        failures.failed(backend(), &of_kind(io::ErrorKind::TimedOut));
+        failures.failed(SocketAddr::from(([10, 0, 0, 1], 2)), &of_kind(io::ErrorKind::ConnectionRefused));
         let last_active = Cell::new(Instant::now());
         let day = Duration::from_secs(86_400);
 
@@ -112,15 +113,15 @@ mod tests {
             async || tokio::time::timeout(day, failures.until_idle(backend(), &last_active)).await.is_ok();
         assert!(!closed().await);
 
-        failures.refused(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
+        failures.failed(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
         failures.accepted(backend());
         assert!(!closed().await);
 
-        failures.refused(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
+        failures.failed(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
         assert!(closed().await);
 
         let never = ConnectFailures::new(Rc::default(), None);
-        never.refused(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
+        never.failed(backend(), &of_kind(io::ErrorKind::ConnectionRefused));
         assert!(tokio::time::timeout(day, never.until_idle(backend(), &last_active)).await.is_err());
     }
 }

@@ -37,11 +37,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// etcd write: that waits for about three disk flushes, and etcd replaces a leader whose flushes
 /// take a second.
 const SLOW_DRAIN_IDLE: Duration = Duration::from_secs(3);
-/// TCP keepalive for clients. It frees the connections of a client whose machine died.
-const CLIENT_KEEPALIVE: TcpKeepalive = TcpKeepalive { idle_seconds: 30, interval_seconds: 10, probes: 3 };
+/// TCP keepalive for clients, and for backends that do without [`FAST_KEEPALIVE`]. It frees the
+/// connections of a peer whose machine died.
+const SLOW_KEEPALIVE: TcpKeepalive = TcpKeepalive { idle_seconds: 30, interval_seconds: 10, probes: 3 };
 /// TCP keepalive for backends. A connection to a dead machine is closed within five seconds, even
 /// if it is idle and no health probe is running.
-const BACKEND_KEEPALIVE: TcpKeepalive = TcpKeepalive {
+const FAST_KEEPALIVE: TcpKeepalive = TcpKeepalive {
     idle_seconds: Keepalive::PROXY_BACKEND.idle_seconds,
     interval_seconds: 1,
     probes: Keepalive::PROXY_BACKEND.timeout_seconds,
@@ -195,13 +196,13 @@ pub(crate) async fn connect_to_any(
         match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(backend)).await {
             Ok(Ok(stream)) => {
                 failures.accepted(backend);
-                let keepalive = if failures.fast_keepalive { BACKEND_KEEPALIVE } else { CLIENT_KEEPALIVE };
+                let keepalive = if failures.fast_keepalive { FAST_KEEPALIVE } else { SLOW_KEEPALIVE };
                 keep_alive(&stream, keepalive);
                 return Some((backend, stream));
             }
             Ok(Err(error)) => {
                 tracing::debug!(%backend, %error, "cannot connect to backend");
-                failures.refused(backend, &error);
+                failures.failed(backend, &error);
             }
             Err(_elapsed) => {
                 tracing::debug!(%backend, "timed out connecting to backend");
@@ -233,7 +234,7 @@ fn candidates(routing: &Routing, needs_leader: bool) -> Candidates {
 
 /// Makes `stream` fail within a minute after its peer's machine has died, and sets `TCP_NODELAY`.
 pub fn keep_alive_slowly(stream: &TcpStream) {
-    keep_alive(stream, CLIENT_KEEPALIVE);
+    keep_alive(stream, SLOW_KEEPALIVE);
 }
 
 fn keep_alive(stream: &TcpStream, keepalive: TcpKeepalive) {

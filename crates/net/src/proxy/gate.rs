@@ -47,6 +47,13 @@ impl Clients {
     pub fn any(&self) -> bool {
         self.connections + self.wake_requests > 0
     }
+
+    fn count_mut(&mut self, kind: Use) -> &mut usize {
+        match kind {
+            Use::Connection => &mut self.connections,
+            Use::WakeRequest => &mut self.wake_requests,
+        }
+    }
 }
 
 /// A port that forwards to one server while it is open, and holds connections while it is closed.
@@ -129,12 +136,12 @@ impl Shared {
         };
 
         if hello.server_name.as_deref() == Some(WAKE_NAME) {
-            let _counted = Counted::new(&self.clients, peer, |it| &mut it.wake_requests);
+            let _counted = Counted::new(&self.clients, peer, Use::WakeRequest);
             sleep(WAKE_LASTS).await;
             return Ok(());
         }
 
-        let _counted = Counted::new(&self.clients, peer, |it| &mut it.connections);
+        let _counted = Counted::new(&self.clients, peer, Use::Connection);
         let mut is_open = self.is_open.subscribe();
         if timeout(HOLD_TIMEOUT, is_open.wait_for(|is_open| *is_open)).await.is_err() {
             tracing::warn!(
@@ -186,30 +193,32 @@ pub async fn relay(client: impl AsyncRead + AsyncWrite, server: &mut TcpStream) 
 struct Counted<'a> {
     clients: &'a watch::Sender<Clients>,
     peer: IpAddr,
-    count: Count,
+    kind: Use,
 }
 
-/// Selects one of the counts in [`Clients`].
-type Count = fn(&mut Clients) -> &mut usize;
+/// What a client counts as in [`Clients`].
+#[derive(Clone, Copy)]
+enum Use {
+    Connection,
+    WakeRequest,
+}
 
 impl<'a> Counted<'a> {
-    fn new(clients: &'a watch::Sender<Clients>, peer: IpAddr, count: Count) -> Self {
-        let counted = Self { clients, peer, count };
-        counted.change(|count| *count += 1);
-        counted
-    }
-
-    fn change(&self, change: fn(&mut usize)) {
-        self.clients.send_modify(|clients| {
-            change((self.count)(clients));
-            clients.last = Some((self.peer, Instant::now()));
+    fn new(clients: &'a watch::Sender<Clients>, peer: IpAddr, kind: Use) -> Self {
+        clients.send_modify(|clients| {
+            *clients.count_mut(kind) += 1;
+            clients.last = Some((peer, Instant::now()));
         });
+        Self { clients, peer, kind }
     }
 }
 
 impl Drop for Counted<'_> {
     fn drop(&mut self) {
-        self.change(|count| *count -= 1);
+        self.clients.send_modify(|clients| {
+            *clients.count_mut(self.kind) -= 1;
+            clients.last = Some((self.peer, Instant::now()));
+        });
     }
 }
 

@@ -191,7 +191,7 @@ impl<B: Backends> Driver<B> {
                     has_ticked = true;
                     ticking.set(tick(backends));
                 }
-                failed = usage.failures() => self.record_failed_connections(failed),
+                failed = usage.take_failures() => self.record_failed_connections(failed),
                 Some(()) = deadline => {}
             }
         }
@@ -305,7 +305,9 @@ impl<B: Backends> Driver<B> {
                 );
             }
         }
-        self.routing.send_if_modified(|it| std::mem::replace(it, routing) != *it);
+        if *self.routing.borrow() != routing {
+            self.routing.send_replace(routing);
+        }
 
         let line = match &self.lookup_error {
             Some(error) if self.targets.is_empty() => error.clone(),

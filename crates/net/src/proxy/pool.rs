@@ -11,6 +11,8 @@ use crate::proxy::routing::{BackendState, DisconnectAfter, Preference, Routing};
 
 /// The interval during a search for the leader, and the shortest pause between two probes.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
+/// The probe interval of a starting backend is the time of its start so far, divided by this.
+const START_INTERVAL_DIVISOR: u32 = 16;
 /// A probe that passes within this time is prompt.
 pub const PROMPT_WITHIN: Duration = Duration::from_millis(500);
 /// A backend is unresponsive while its probe is older than this, or twice this if the backend is slow.
@@ -65,8 +67,10 @@ struct Backend {
     prompt_since: Option<Duration>,
     /// Since when probes have passed, with no failure as long as the timeout.
     working_since: Duration,
-    /// When the last two probes that passed late have ended, the earlier one first.
-    late_passes: [Option<Duration>; 2],
+    /// The end of the last probe that passed late.
+    last_late_pass: Option<Duration>,
+    /// The end of the late pass before that one.
+    previous_late_pass: Option<Duration>,
     /// Whether the backend was the leader when it last served.
     was_leader: bool,
     /// Since when all probes have reported that the backend is the leader.
@@ -88,8 +92,7 @@ impl Backend {
 
     /// Returns whether two probes have passed late within [`SLOW_WINDOW`].
     fn is_slow(&self, now: Duration) -> bool {
-        let [earlier_late_pass, _] = self.late_passes;
-        earlier_late_pass.is_some_and(|at| now < at + SLOW_WINDOW)
+        self.previous_late_pass.is_some_and(|at| now < at + SLOW_WINDOW)
     }
 
     /// Returns whether the backend is not known to serve, or its open probe is late.
@@ -129,7 +132,8 @@ impl Backend {
             self.prompt_since.get_or_insert(self.probed_at);
         } else {
             self.prompt_since = None;
-            self.late_passes = [self.late_passes[1], Some(now)];
+            self.previous_late_pass = self.last_late_pass;
+            self.last_late_pass = Some(now);
         }
 
         let was_interrupted = self.failing_since.is_some_and(|since| now >= since + timeout);
@@ -276,7 +280,8 @@ impl Pool {
             None if self.is_spare(address, backend) && !self.may_fail_over(now) => health::SPARE_INTERVAL,
             // The clients wait for this start. The interval grows, because a start can take minutes.
             Some(since) if backend.is_starting() && !self.any_serving() => {
-                (now.saturating_sub(since) / 16).clamp(2 * SEARCH_INTERVAL, health::PROBE_INTERVAL)
+                let starting_for = now.saturating_sub(since);
+                (starting_for / START_INTERVAL_DIVISOR).clamp(2 * SEARCH_INTERVAL, health::PROBE_INTERVAL)
             }
             // The backend is slow, and its last probe shows no recovery.
             _ if backend.is_slow(now) && backend.prompt_since.is_none() => 2 * health::PROBE_INTERVAL,
@@ -403,13 +408,13 @@ impl Pool {
             return true;
         }
 
-        let Some(failing) = self.failing(address, backend, now) else { return false };
+        let Some(failing) = self.failure_of(address, backend, now) else { return false };
         self.known.values().any(|other| other.serves() && failing.loses_to(other, now))
     }
 
     /// Returns the timeouts of a failing backend. Returns `None` if it passes its probes, or if it
     /// only reports that it is not serving and this proxy lets such backends drain.
-    fn failing(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Option<Failing> {
+    fn failure_of(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Option<Failing> {
         let since = backend.failing_since?;
         let DisconnectAfter { unresponsive, not_serving, terminating } = self.disconnect_after;
         let timeout = if backend.is_unresponsive() { unresponsive } else { not_serving? };

@@ -39,7 +39,7 @@ impl Usage {
     }
 
     /// Waits for a failed connection, and returns the backends that have had one since the last call.
-    pub(crate) async fn failures(&self) -> BTreeSet<SocketAddr> {
+    pub(crate) async fn take_failures(&self) -> BTreeSet<SocketAddr> {
         self.has_failed.notified().await;
         self.failed.take()
     }

@@ -26,9 +26,10 @@ impl ProxyWatch {
         Self { routing, summary, skipped: SKIPPED_CHECKS }
     }
 
-    /// Returns why a request through the proxy is not worth trying now: no backend is known, or
-    /// none is serving. While backends are known, every eighth call returns `None` regardless.
-    pub fn unavailable_reason(&mut self) -> Option<String> {
+    /// Counts a check through the proxy as skipped, and returns why, if no backend is known or none
+    /// is serving. `None` means that the caller should send its request. While backends are known,
+    /// every eighth call returns `None` regardless.
+    pub fn skip_if_unavailable(&mut self) -> Option<String> {
         let routing = self.routing.borrow_and_update();
         let is_check_due = !routing.usable.is_empty() && self.skipped >= SKIPPED_CHECKS;
         let is_worth_trying = routing.serving || is_check_due;
@@ -59,7 +60,7 @@ impl ProxyWatch {
         self.routing.borrow().stalled
     }
 
-    /// Waits until the routing has changed since the last call of [`Self::unavailable_reason`].
+    /// Waits until the routing has changed since the last call of [`Self::skip_if_unavailable`].
     /// Never resolves after the proxy is dropped.
     pub async fn changed(&mut self) {
         if self.routing.changed().await.is_err() {

@@ -130,23 +130,35 @@ impl Bundler {
     /// write the settings record report such a problem.
     pub(crate) async fn read_records(&self) -> Result<Records, RecordError> {
         let version = self.version_record.read(VERSION_RECORD_KEY).await?;
+        self.refresh_last_settings().await;
+        Ok(Records { version, settings: self.last_settings.borrow().clone() })
+    }
 
+    /// Replaces `last_settings` if the settings record can be read and is JSON.
+    async fn refresh_last_settings(&self) {
         match self.settings_record.read(SETTINGS_RECORD_KEY).await {
             Ok(Some(text)) if text.parse::<Value>().is_ok() => *self.last_settings.borrow_mut() = Some(text),
-            Ok(_) => {}
+            Ok(_missing_or_damaged) => {}
             Err(error) => {
                 tracing::warn!(error = error_chain(&error), "cannot add the settings record to the backup");
             }
         }
-        Ok(Records { version, settings: self.last_settings.borrow().clone() })
     }
 
     /// Encrypts the current keys to the operator's recipients.
     pub(crate) fn bundle(&self, keys: &AuthorityKeys, records: Records) -> Result<BackupKeys, AgeError> {
-        let stored = || KeySetId::ALL.iter().filter_map(|id| Some((*id, keys.stored(*id)?)));
+        let mut key_sets = BTreeMap::new();
+        let mut generations = BTreeMap::new();
+        for id in *KeySetId::ALL {
+            let Some(stored) = keys.stored(id) else { continue };
+            generations.insert(id.published_name(), stored.keys.generation);
+            key_sets.insert(id.name().to_owned(), portable(stored));
+        }
+        generations.insert(PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), keys.admin_kubeconfig());
+
         let without_record = BundledKeys {
             format_version: FORMAT_VERSION,
-            key_sets: stored().map(|(id, stored)| (id.name().to_owned(), portable(stored))).collect(),
+            key_sets,
             admin_kubeconfig: keys.admin_kubeconfig(),
             kubernetes_version: records.version,
             settings_record: None,
@@ -158,13 +170,11 @@ impl Bundler {
 
         let plaintext = json(&BundledKeys { settings_record: records.settings, ..without_record });
         let identity = keys.data_identity().to_owned();
-        let generations = stored().map(|(id, stored)| (id.published_name(), stored.keys.generation));
-        let admin_kubeconfig = (PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), keys.admin_kubeconfig());
         Ok(BackupKeys {
             bundle: STANDARD.encode(KeyBundle::encrypt(&self.recipients, &identity, &plaintext)?),
             bundle_id,
             record_id,
-            generations: generations.chain([admin_kubeconfig]).collect(),
+            generations,
             identity,
         })
     }

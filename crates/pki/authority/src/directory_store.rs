@@ -55,6 +55,7 @@ impl AuthorityKeys {
         Ok((Self::open(directory)?, origin))
     }
 
+    /// Reads and verifies the keys, and removes the files that a rotation has made obsolete.
     fn open(directory: &Path) -> Result<Self, StateError> {
         ensure_private(directory)?;
         let (manifest, manifest_hash) = read_manifest(directory)?;
@@ -63,7 +64,13 @@ impl AuthorityKeys {
         for id in *KeySetId::ALL {
             let keys = match id {
                 KeySetId::Authority(authority) => {
-                    read_authority(directory, &manifest, &manifest_hash, authority)?
+                    let keys = read_authority(directory, &manifest, &manifest_hash, authority)?;
+                    // A verified checksum marks a rotated CA, whose initial files are obsolete. A
+                    // previous run may have been killed before it removed them.
+                    if keys.checksum.is_some() {
+                        remove_initial_pair(directory, authority)?;
+                    }
+                    keys
                 }
                 KeySetId::Shared(_) => read_set(directory, &manifest, &manifest_hash, id)?,
             };
@@ -180,14 +187,8 @@ fn read_authority(
         return read_initial_pair(directory, manifest, authority);
     }
 
-    let Some(stored) = read_checksummed(directory, manifest_hash, id)? else {
-        return Err(StateError::Damaged { path, reason: "the checksum is missing".to_owned() });
-    };
-
-    // The rotated CA is verified, so the initial files are obsolete. A previous run may have been
-    // killed before it removed them.
-    remove_initial_pair(directory, authority)?;
-    Ok(stored)
+    read_checksummed(directory, manifest_hash, id)?
+        .ok_or_else(|| StateError::Damaged { path, reason: "the checksum is missing".to_owned() })
 }
 
 /// Reads the certificate and key of a CA that was never rotated.

@@ -53,7 +53,7 @@ use self::secret_store::{OpenedSecrets, SecretStore};
 use self::startup::{AuthenticationWorks, KeysOpened, ServiceRead, StatusProgress};
 use crate::authn::ServiceAccountCallers;
 use crate::backup::{Bundler, RecordLocation};
-use crate::listener::{CHECK_INTERVAL, ServeError, sign};
+use crate::listener::{CHECK_INTERVAL, ServeError, serve_api};
 use crate::rotation::Rotations;
 use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
 use crate::settings::{ReleaseSettings, ServerSettings};
@@ -145,7 +145,7 @@ pub(crate) async fn serve_release(
     let backend = ClusterBackend {
         release: Rc::clone(&release),
         contents: Rc::clone(&contents),
-        published: Rc::clone(&trust_due),
+        trust_due: Rc::clone(&trust_due),
         keys: Rc::clone(&keys),
         backed_up: !bundler.recipients.is_empty(),
     };
@@ -157,10 +157,12 @@ pub(crate) async fn serve_release(
         .with_updates(Rc::clone(&release.updates));
     let issuer = Issuer { keys: &keys, signer: &signer, instance: &instance, registry: &registry, resync };
     tokio::select! {
-        () = sign(listener, service, certificate, listen_address, registry.clone(), stop.clone()) => Ok(()),
+        () = serve_api(listener, service, certificate, listen_address, registry.clone(), stop.clone()) => {
+            Ok(())
+        }
         never = release.reconcile_all(&issuer, &trust_due) => match never {},
         never = release.reconcile_secrets_forever(&store, &keys, &contents) => match never {},
-        never = release.refresh_keys(&keys, &contents) => never,
+        never = release.refresh_keys(&keys, &contents) => match never {},
         never = rotations.run() => match never {},
         never = self_check(&release, &callers, &instance) => match never {},
         never = report_readiness(&release, &registry) => match never {},

@@ -42,12 +42,12 @@ impl KeySetId {
 
     /// The key sets that are rotated together for a target.
     pub(crate) const fn of(target: RotationTarget) -> &'static [Self] {
-        // `ALL` lists the CAs, then the service account keys, then the encryption keys.
-        let (authorities, sets) = Self::ALL.split_at(Authority::ALL.len());
+        // `ALL` lists the CAs first.
+        let (authorities, _shared) = Self::ALL.split_at(Authority::ALL.len());
         match target {
             RotationTarget::CertificateAuthorities => authorities,
-            RotationTarget::ServiceAccount => sets.split_at(1).0,
-            RotationTarget::Encryption => sets.split_at(1).1,
+            RotationTarget::ServiceAccount => &[Self::Shared(SharedKeySet::ServiceAccount)],
+            RotationTarget::Encryption => &[Self::Shared(SharedKeySet::Encryption)],
         }
     }
 }

@@ -51,7 +51,7 @@ pub enum ServeError {
 }
 
 /// Serves the API until `stop` is canceled, and renews the serving certificate.
-pub(crate) async fn sign<I: Authenticator + 'static>(
+pub(crate) async fn serve_api<I: Authenticator + 'static>(
     listener: TcpListener,
     service: SigningService<I>,
     mut certificate: ServingCertificate,

@@ -17,7 +17,7 @@ use crate::backup::{Bundler, RecordLocation};
 use crate::directory_store::publish_bundles;
 use crate::in_cluster::serve_release;
 use crate::keys::{AuthorityKeys, Origin};
-use crate::listener::{CHECK_INTERVAL, ServeError, sign};
+use crate::listener::{CHECK_INTERVAL, ServeError, serve_api};
 use crate::rotation::{LocalBackend, Rotations};
 use crate::service::SigningService;
 use crate::serving_certificate::ServingCertificate;
@@ -93,13 +93,14 @@ async fn serve_directories(
         last_settings: RefCell::new(None),
     };
 
-    let ca = Rc::new(
+    let signer = Rc::new(
         Signer::new(Rc::clone(&keys), settings.naming, settings.lifetimes)
             .with_node_hosts(settings.node_hosts),
     );
     let own_names = own_names(settings.listen_address);
     let now = OffsetDateTime::now_utc();
-    let cert = ServingCertificate::new(Rc::clone(&ca), &settings.instance, own_names, registry.clone(), now)?;
+    let certificate =
+        ServingCertificate::new(Rc::clone(&signer), &settings.instance, own_names, registry.clone(), now)?;
 
     let backend = LocalBackend::new(
         state.clone(),
@@ -110,9 +111,9 @@ async fn serve_directories(
     )?;
     let rotations = Rotations::new(Rc::clone(&keys), backend, settings.rotation, registry.clone());
 
-    let callers = EmbeddedCallers::new(callers);
-    let service = SigningService::new(callers, ca, OffsetDateTime::now_utc).with_bundler(bundler);
-    let serving = sign(listener, service, cert, settings.listen_address, registry.clone(), stop);
+    let authenticator = EmbeddedCallers::new(callers);
+    let service = SigningService::new(authenticator, signer, OffsetDateTime::now_utc).with_bundler(bundler);
+    let serving = serve_api(listener, service, certificate, settings.listen_address, registry.clone(), stop);
     tokio::select! {
         () = serving => Ok(()),
         never = maintain_bundles(&keys, publish, &registry) => match never {},

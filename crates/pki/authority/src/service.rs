@@ -130,11 +130,11 @@ impl<I: Authenticator> SigningService<I> {
     pub async fn handle(self, request: Request) -> Response {
         let route = self.route(&request);
         if let (Route::Updates, Some(updates)) = (route, &self.updates) {
-            let known_tag = known(&request).and_then(|it| it.parse().ok());
+            let known_tag = known_version(&request).and_then(|it| it.parse().ok());
             return next_update(updates, known_tag).await;
         }
 
-        let caller = match self.caller(&request, route.is_poll()).await {
+        let caller = match self.admit(&request, route).await {
             Ok(caller) => caller,
             Err(rejection) => {
                 self.log_unauthenticated(&rejection, &request);
@@ -168,14 +168,14 @@ impl<I: Authenticator> SigningService<I> {
     fn unchanged_keys(&self, name: &str, request: &Request) -> Option<SharedKeySet> {
         let set: SharedKeySet = name.parse().ok()?;
         let generation = self.inner.ca.keys().shared(set)?.generation;
-        (known(request)? == generation.to_string()).then_some(set)
+        (known_version(request)? == generation.to_string()).then_some(set)
     }
 
     /// Logs a request that failed authentication, or only counts it if there are too many.
     fn log_unauthenticated(&self, rejection: &Rejection, request: &Request) {
         let Inner { log_limit, suppressed_logs, started, .. } = &*self.inner;
         // The callers are unknown, so they all share one bucket with an empty name.
-        if log_limit.borrow_mut().allows("", started.elapsed()) {
+        if log_limit.borrow_mut().try_spend("", started.elapsed()) {
             rejection.log(request, "unknown", suppressed_logs.take());
         } else {
             suppressed_logs.set(suppressed_logs.get() + 1);
@@ -184,9 +184,8 @@ impl<I: Authenticator> SigningService<I> {
 
     /// Authenticates the caller, and applies its rate limit. For a [poll](Route::is_poll), the
     /// caller's Pod need not exist anymore.
-    async fn caller(&self, request: &Request, is_poll: bool) -> Result<Caller, Rejection> {
-        let bearer = request.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let Some(bearer) = bearer.and_then(|value| value.strip_prefix("Bearer ")) else {
+    async fn admit(&self, request: &Request, route: Route<'_>) -> Result<Caller, Rejection> {
+        let Some(bearer) = bearer_token(request) else {
             return Err(reject(
                 StatusCode::UNAUTHORIZED,
                 "the request has no bearer token",
@@ -196,16 +195,16 @@ impl<I: Authenticator> SigningService<I> {
 
         let now = (self.inner.clock)();
         let authenticator = &self.inner.authenticator;
-        let caller = if is_poll {
+        let outcome = if route.is_poll() {
             authenticator.identify(bearer, now).await
         } else {
             authenticator.authenticate(bearer, now).await
         };
-        let caller = caller.map_err(authn_rejection)?;
+        let caller = outcome.map_err(authn_rejection)?;
 
         // Polls with the token of a deleted Pod must not use up the limit of its successor.
-        let bucket = format!("{}{}", caller.instance, if is_poll { " polls" } else { "" });
-        if self.inner.rate.borrow_mut().allows(&bucket, self.inner.started.elapsed()) {
+        let bucket = format!("{}{}", caller.instance, if route.is_poll() { " polls" } else { "" });
+        if self.inner.rate.borrow_mut().try_spend(&bucket, self.inner.started.elapsed()) {
             Ok(caller)
         } else {
             Err(authn_rejection(AuthnError::RateLimited { instance: caller.instance }))
@@ -309,7 +308,7 @@ impl<I: Authenticator> SigningService<I> {
     }
 
     fn shared_keys(&self, name: &str, request: &Request, caller: &Caller) -> Result<Response, Rejection> {
-        let set: SharedKeySet = name.parse().map_err(|error| reject_name(StatusCode::NOT_FOUND, &error))?;
+        let set: SharedKeySet = name.parse().map_err(|error| unknown_name_rejection(&error))?;
         authorize_keys(set, caller)?;
         self.ensure_fresh()?;
 
@@ -322,7 +321,7 @@ impl<I: Authenticator> SigningService<I> {
         };
 
         // The keys may have been read again since the request was routed.
-        if known(request) == Some(keys.generation.to_string().as_str()) {
+        if known_version(request) == Some(keys.generation.to_string().as_str()) {
             return Ok(not_modified());
         }
 
@@ -353,8 +352,12 @@ fn segments(request: &Request) -> Vec<&str> {
     request.path.trim_start_matches('/').split('/').collect()
 }
 
+fn bearer_token(request: &Request) -> Option<&str> {
+    request.headers.get(header::AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")
+}
+
 /// The key generation or update tag that the caller already has, from the query `known=VALUE`.
-fn known(request: &Request) -> Option<&str> {
+fn known_version(request: &Request) -> Option<&str> {
     request.query.as_deref()?.strip_prefix(KNOWN_GENERATION)?.strip_prefix('=')
 }
 
@@ -378,7 +381,7 @@ fn authorize_keys(set: SharedKeySet, caller: &Caller) -> Result<(), Rejection> {
 }
 
 fn authorized_profile(name: &str, caller: &Caller) -> Result<Profile, Rejection> {
-    let profile: Profile = name.parse().map_err(|error| reject_name(StatusCode::NOT_FOUND, &error))?;
+    let profile: Profile = name.parse().map_err(|error| unknown_name_rejection(&error))?;
     if may_request_certificate(caller.component, profile) {
         Ok(profile)
     } else {
@@ -438,9 +441,9 @@ fn reject(status: StatusCode, error: impl Into<String>, remedy: &'static str) ->
 }
 
 /// Rejects the name of a profile or key set that this version does not know.
-fn reject_name(status: StatusCode, error: &dyn std::error::Error) -> Rejection {
+fn unknown_name_rejection(error: &dyn std::error::Error) -> Rejection {
     reject(
-        status,
+        StatusCode::NOT_FOUND,
         error.to_string(),
         "check that the supervisor and the certificate-authority have the same version",
     )

@@ -64,7 +64,7 @@ impl Requirements {
     /// Checks the first certificate of a PEM chain, and its key.
     pub fn check(&self, chain: &str, key: &str, now: OffsetDateTime) -> Result<(), Defect> {
         let blocks = blocks(chain)?;
-        let leaf = certificates(&blocks)?.swap_remove(0);
+        let leaf = first_certificate(&blocks)?;
         if private_key(key)?.der_bytes() != &*leaf.public_key().subject_public_key.data {
             return Err(Defect::KeyMismatch);
         }
@@ -110,13 +110,15 @@ impl Requirements {
 
 /// Returns the start and the end of validity of the first certificate. Fails if any is malformed.
 pub fn validity(pem: &str) -> Result<(OffsetDateTime, OffsetDateTime), Defect> {
-    let period = certificates(&blocks(pem)?)?[0].validity().clone();
+    let blocks = blocks(pem)?;
+    let period = first_certificate(&blocks)?.validity().clone();
     Ok((period.not_before.to_datetime(), period.not_after.to_datetime()))
 }
 
 /// Checks that the first certificate is X.509 v3, which rustls requires.
 pub fn check_version(pem: &str) -> Result<(), Defect> {
-    let version = certificates(&blocks(pem)?)?[0].version();
+    let blocks = blocks(pem)?;
+    let version = first_certificate(&blocks)?.version();
     if version == X509Version::V3 { Ok(()) } else { Err(Defect::Version) }
 }
 
@@ -125,7 +127,7 @@ pub fn check_version(pem: &str) -> Result<(), Defect> {
 /// `accepted_changes`.
 pub fn check_cluster_ca(pem: &str, accepted_changes: &[String]) -> Result<(), Defect> {
     let blocks = blocks(pem)?;
-    let ca = certificates(&blocks)?.swap_remove(0);
+    let ca = first_certificate(&blocks)?;
     let entry = format!("{INTERMEDIATE_CA}/{}", fingerprint(ca.public_key().raw));
     if is_root(&ca) || accepted_changes.contains(&entry) {
         Ok(())
@@ -153,8 +155,9 @@ fn is_root(ca: &X509Certificate<'_>) -> bool {
 
 /// Returns the subject of the first certificate, in DER.
 pub fn subject(pem: &str) -> Result<Vec<u8>, Defect> {
-    let name = certificates(&blocks(pem)?)?[0].subject().as_raw().to_vec();
-    Ok(name)
+    let blocks = blocks(pem)?;
+    let certificate = first_certificate(&blocks)?;
+    Ok(certificate.subject().as_raw().to_vec())
 }
 
 /// Returns the public key of the CA in `bundle` that `chain` leads to. Only valid CAs count.
@@ -239,10 +242,18 @@ fn blocks(pem: &str) -> Result<Vec<Pem>, Defect> {
     if is_complete && !blocks.is_empty() { Ok(blocks) } else { Err(Defect::Malformed) }
 }
 
-/// Parses the certificates among `blocks`. Returns at least one, so callers may take the first.
+/// Parses the certificates among `blocks`. Fails if there is none, or if any is malformed.
 fn certificates(blocks: &[Pem]) -> Result<Vec<X509Certificate<'_>>, Defect> {
-    let parsed = blocks.iter().filter(|it| it.label == "CERTIFICATE").map(|it| it.parse_x509().ok());
-    parsed.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty()).ok_or(Defect::Malformed)
+    let mut parsed = Vec::new();
+    for block in blocks.iter().filter(|it| it.label == "CERTIFICATE") {
+        parsed.push(block.parse_x509().map_err(|_| Defect::Malformed)?);
+    }
+    if parsed.is_empty() { Err(Defect::Malformed) } else { Ok(parsed) }
+}
+
+/// The first of the [`certificates`]. The others must be well-formed too.
+fn first_certificate(blocks: &[Pem]) -> Result<X509Certificate<'_>, Defect> {
+    certificates(blocks)?.into_iter().next().ok_or(Defect::Malformed)
 }
 
 fn check_validity(certificate: &X509Certificate<'_>, now: OffsetDateTime) -> Result<(), Defect> {

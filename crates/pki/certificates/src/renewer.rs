@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use self::conditions::{BundlePublished, KeysReceived, report_rejection};
 use self::outbox::Outbox;
 pub use self::outbox::{Change, Changed};
-use self::state::CertificateState;
+use self::state::{CertificateState, FIRST_ADMIN_KUBECONFIG};
 use crate::store::MAX_FILE_SIZE;
 use crate::{
     Authority, AuthorityClient, CertificateInfo, NewCertificate, Observed, ParseError, Profile,
@@ -169,6 +169,11 @@ impl CertificateRenewer {
             self.obtain_certificate(*profile, *reload, progress).await?;
         }
 
+        self.obtain_shared_keys(progress).await
+    }
+
+    /// Waits for the key sets that are not on disk, and tries to renew the others.
+    async fn obtain_shared_keys(&self, progress: &dyn Progress) -> Result<(), RenewerError> {
         let mut has_renewal_failed = false;
         for needed in &self.configuration.shared_keys {
             let set = needed.set;
@@ -217,7 +222,7 @@ impl CertificateRenewer {
             let mut condition = CertificateIssued { profile, renewer: self, early: None, reason };
             let (fresh, info) = wait_for(&mut condition, PACE, progress).await;
             self.store.write_certificate(profile, &fresh.certificate_pem, &fresh.key_pem)?;
-            cert.replaced(info, &self.configuration.instance, OffsetDateTime::now_utc());
+            cert.record_replacement(info, &self.configuration.instance, OffsetDateTime::now_utc());
         }
 
         self.report(&cert);
@@ -245,14 +250,16 @@ impl CertificateRenewer {
         let mut keys_due: Option<Instant> = None;
 
         loop {
-            if files.take() || !are_bundles_current {
+            let have_files_changed = files.take();
+            if have_files_changed || !are_bundles_current {
                 are_bundles_current = self.follow_bundles(&mut certificates, &mut changes);
-                self.follow_signers(&mut certificates);
+                self.follow_signers_and_admin_group(&mut certificates);
                 keys_due.get_or_insert_with(Instant::now);
             }
 
             if Instant::now() >= next_poll {
-                let delay = if self.poll(&mut certificates, &mut changes).await {
+                let succeeded = self.poll(&mut certificates, &mut changes).await;
+                let delay = if succeeded {
                     poll_retries.reset();
                     POLL_INTERVAL
                 } else {
@@ -281,7 +288,11 @@ impl CertificateRenewer {
         let now = OffsetDateTime::now_utc();
         if let Some(reason) = cert.due(instance, now) {
             self.renew(cert, &reason, changes).await;
-        } else if cert.recovered(instance, now) {
+            return;
+        }
+
+        let has_recovered = cert.clear_obsolete_failure(instance, now);
+        if has_recovered {
             self.report(cert);
         }
     }
@@ -291,40 +302,49 @@ impl CertificateRenewer {
         let mut succeeded = true;
         for authority in &self.bundles {
             match self.store.copy_bundle(*authority, &self.configuration.published_trust) {
-                Ok(false) => {}
+                Ok(has_changed) => {
+                    if has_changed {
+                        self.apply_new_bundle(*authority, certificates, changes);
+                    }
+                }
                 // The previous copy stays in use until a valid bundle is published.
                 Err(error) => {
                     succeeded = false;
                     tracing::debug!(%authority, %error, "cannot copy trust bundle");
-                }
-                Ok(true) => {
-                    // Whether a certificate is trusted depends on the bundle.
-                    for cert in &mut *certificates {
-                        cert.observed = self.store.observe(cert.profile);
-                    }
-                    tracing::info!(%authority, "trust bundle updated");
-
-                    let read_by_child =
-                        self.configuration.bundles.iter().find(|(known, _)| known == authority);
-                    if let Some((_, reload)) = read_by_child {
-                        changes.put(Changed::Bundle(*authority), *reload);
-                    }
                 }
             }
         }
         succeeded
     }
 
+    /// Reads the certificates again, because the bundle decides whether they are trusted. Sends the
+    /// change if the child reads the bundle.
+    fn apply_new_bundle(
+        &self,
+        authority: Authority,
+        certificates: &mut [CertificateState],
+        changes: &mut Outbox,
+    ) {
+        for cert in certificates {
+            cert.observed = self.store.observe(cert.profile);
+        }
+        tracing::info!(%authority, "trust bundle updated");
+
+        let read_by_child = self.configuration.bundles.iter().find(|(known, _)| *known == authority);
+        if let Some((_, reload)) = read_by_child {
+            changes.put(Changed::Bundle(authority), *reload);
+        }
+    }
+
     /// The subject and usages that a certificate of `profile` needs now.
     fn expected(&self, profile: Profile) -> crate::Expected {
         let published = RuntimeDirectory::published_generations(&self.configuration.published_trust);
-        // Until a number is published, the first admin group applies.
-        let organization = profile.organization(published.admin_kubeconfig.unwrap_or(1));
+        let organization = profile.organization(published.admin_kubeconfig.unwrap_or(FIRST_ADMIN_KUBECONFIG));
         crate::Expected { organization, ..state::expected(profile, &self.configuration.instance, None) }
     }
 
     /// Reads the current signer of each CA, and the admin group, from the published generations.
-    fn follow_signers(&self, certificates: &mut [CertificateState]) {
+    fn follow_signers_and_admin_group(&self, certificates: &mut [CertificateState]) {
         let published = RuntimeDirectory::published_generations(&self.configuration.published_trust);
         for cert in certificates {
             cert.signer = published.signers.get(cert.profile.authority().name()).cloned();
@@ -423,7 +443,7 @@ impl CertificateRenewer {
         let info = match self.issue_and_store(profile, required_signer, &mut cert.early).await {
             Ok(info) => info,
             Err(error) => {
-                let is_new_failure = cert.failed(error.to_string(), error.dependency());
+                let is_new_failure = cert.record_failure(error.to_string(), error.dependency());
                 if is_new_failure {
                     tracing::warn!(%profile, %reason, %error, "cannot renew certificate; retrying");
                 }
@@ -433,7 +453,7 @@ impl CertificateRenewer {
         };
 
         tracing::info!(%profile, %reason, not_after = %info.not_after, "certificate renewed");
-        cert.replaced(info, &self.configuration.instance, OffsetDateTime::now_utc());
+        cert.record_replacement(info, &self.configuration.instance, OffsetDateTime::now_utc());
         self.report(cert);
 
         // The CA rotation waits while the child uses a certificate from the previous CA. Restart a
@@ -481,6 +501,7 @@ impl CertificateRenewer {
                 Ok((fresh, info))
             }
             Err(error) => {
+                // Another replica may issue a usable certificate.
                 self.client.reconnect();
 
                 let is_not_yet_valid = fresh.not_before > now;

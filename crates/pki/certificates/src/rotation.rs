@@ -104,7 +104,7 @@ impl DesiredKeys {
 
     /// Returns the higher of both numbers for each target.
     #[must_use]
-    pub fn or(self, other: Self) -> Self {
+    pub fn highest_with(self, other: Self) -> Self {
         Self {
             service_account_key: self.service_account_key.max(other.service_account_key),
             encryption_key: self.encryption_key.max(other.encryption_key),

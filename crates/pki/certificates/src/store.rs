@@ -140,28 +140,36 @@ impl RuntimeDirectory {
     pub(crate) fn copy_bundle(&self, authority: Authority, published: &Path) -> Result<bool, BundleError> {
         let origin = published.join(authority.bundle());
         let bundle = read_limited(&origin, MAX_FILE_SIZE)?;
-        let text = String::from_utf8_lossy(&bundle);
 
-        // The chain is written first, so that a child that starts with a new bundle has its chain too.
-        let mut copies = Vec::new();
-        if authority == Authority::Cluster {
-            copies.push((self.cluster_chain(), with_parents(&text)));
-        }
-        // The parents have another PEM label. This copy omits them, because it also verifies
-        // clients.
-        copies.push((self.trust(authority), pem_blocks(&text, "CERTIFICATE").concat()));
-
-        copies.retain(|(path, pem)| !has_content(path, pem));
-        if copies.is_empty() {
+        let mut outdated = self.bundle_copies(authority, &String::from_utf8_lossy(&bundle));
+        outdated.retain(|copy| !copy.is_on_disk());
+        if outdated.is_empty() {
             return Ok(false);
         }
 
         // An empty or malformed bundle must not replace the copies.
-        bundle_certificates(&bundle).map_err(|source| BundleError::Content { path: origin, source })?;
-        for (path, pem) in &copies {
-            write_public(path, pem.as_bytes())?;
+        if let Err(source) = bundle_certificates(&bundle) {
+            return Err(BundleError::Content { path: origin, source });
+        }
+        for copy in &outdated {
+            write_public(&copy.path, copy.pem.as_bytes())?;
         }
         Ok(true)
+    }
+
+    /// Returns the copies to keep of a published bundle, in the order in which to write them.
+    fn bundle_copies(&self, authority: Authority, bundle: &str) -> Vec<BundleCopy> {
+        let mut copies = Vec::new();
+        // The chain comes first, so that a child that starts with a new bundle has its chain too.
+        if authority == Authority::Cluster {
+            copies.push(BundleCopy { path: self.cluster_chain(), pem: with_parents(bundle) });
+        }
+
+        // The CA's parents have another PEM label. This copy omits them, because it also verifies
+        // clients.
+        let without_parents = pem_blocks(bundle, "CERTIFICATE").concat();
+        copies.push(BundleCopy { path: self.trust(authority), pem: without_parents });
+        copies
     }
 
     /// Whether a valid copy of a CA's bundle exists.
@@ -179,9 +187,17 @@ impl RuntimeDirectory {
     }
 }
 
-/// Whether the file can be read, and holds exactly `text`.
-fn has_content(path: &Path, text: &str) -> bool {
-    read_limited(path, MAX_FILE_SIZE).is_ok_and(|content| content == text.as_bytes())
+/// A file that is derived from a published bundle, and the content that it should have.
+struct BundleCopy {
+    path: PathBuf,
+    pem: String,
+}
+
+impl BundleCopy {
+    /// Whether the file can be read, and already has this content.
+    fn is_on_disk(&self) -> bool {
+        read_limited(&self.path, MAX_FILE_SIZE).is_ok_and(|content| content == self.pem.as_bytes())
+    }
 }
 
 /// A published bundle could not be copied.

@@ -68,17 +68,37 @@ impl Rules {
         tables.find_map(|table| reserved::find(table, flag))
     }
 
+    /// Fails for the first of the user's flags that is reserved.
+    fn reject_reserved(&self, given: &[Flag]) -> Result<(), ArgumentError> {
+        for flag in given {
+            if let Some(reservation) = self.reservation(&flag.name) {
+                return Err(ArgumentError::Reserved {
+                    flag: flag.name.clone(),
+                    reservation,
+                    launcher: Launcher::CustomChart,
+                });
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether one of the user's flags supersedes the supervisor's flag `name`.
     fn is_superseded(&self, name: &str, given: &[Flag]) -> bool {
         self.supersedes.iter().any(|(winner, dropped)| *dropped == name && contains(given, winner))
     }
 }
 
-/// The name of a flag without dashes, and its value. A bare `--flag` has none.
-type Flag = (String, Option<String>);
+/// One flag of a command line.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Flag {
+    /// The name without leading dashes.
+    pub name: String,
+    /// `None` for a bare `--flag`.
+    pub value: Option<String>,
+}
 
 fn contains(flags: &[Flag], name: &str) -> bool {
-    flags.iter().any(|(flag, _)| flag == name)
+    flags.iter().any(|flag| flag.name == name)
 }
 
 /// Flags in the order in which they are passed.
@@ -91,7 +111,7 @@ impl Arguments {
     /// Appends a flag with its value.
     #[expect(clippy::needless_pass_by_value, reason = "callers pass both literals and references")]
     pub(crate) fn set(&mut self, flag: &str, value: impl ToString) -> &mut Self {
-        self.flags.push((flag.to_owned(), Some(value.to_string())));
+        self.flags.push(Flag { name: flag.to_owned(), value: Some(value.to_string()) });
         self
     }
 
@@ -103,7 +123,8 @@ impl Arguments {
     /// Appends `--emulated-version` if the binary emulates an older version.
     pub(crate) fn emulate(mut self, version: KubernetesVersion) -> Self {
         if let Some(emulated) = version.emulated() {
-            self.set(reserved::EMULATION.0, emulated.series());
+            let (flag, _reservation) = reserved::EMULATION;
+            self.set(flag, emulated.series());
         }
         self
     }
@@ -111,32 +132,24 @@ impl Arguments {
     /// Merges the user's extra arguments and renders each flag as `--flag=value`.
     pub(crate) fn join(mut self, user: &[String], rules: &Rules) -> Result<Vec<String>, ArgumentError> {
         let given = parse(user)?;
-        for (flag, _value) in &given {
-            if let Some(reservation) = rules.reservation(flag) {
-                return Err(ArgumentError::Reserved {
-                    flag: flag.clone(),
-                    reservation,
-                    launcher: Launcher::CustomChart,
-                });
-            }
-        }
+        rules.reject_reserved(&given)?;
 
         // Each of the user's flags either extends one of the supervisor's lists, or stands by itself.
         let mut added_entries: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         let mut standalone = Vec::new();
-        for (flag, value) in &given {
-            if contains(&self.flags, flag) && rules.extended.contains(&flag.as_str()) {
-                let entries = value.as_deref().unwrap_or_default().split(',');
-                added_entries.entry(flag).or_default().extend(entries);
+        for flag in &given {
+            if contains(&self.flags, &flag.name) && rules.extended.contains(&flag.name.as_str()) {
+                let entries = flag.value.as_deref().unwrap_or_default().split(',');
+                added_entries.entry(flag.name.as_str()).or_default().extend(entries);
             } else {
-                standalone.push((flag.clone(), value.clone()));
+                standalone.push(flag.clone());
             }
         }
 
         // A standalone flag replaces the supervisor's flag of the same name.
-        self.flags.retain(|(name, _)| !contains(&standalone, name) && !rules.is_superseded(name, &given));
+        self.flags.retain(|own| !contains(&standalone, &own.name) && !rules.is_superseded(&own.name, &given));
 
-        for (name, value) in &mut self.flags {
+        for Flag { name, value } in &mut self.flags {
             if let (Some(entries), Some(value)) = (added_entries.get(name.as_str()), value.as_mut()) {
                 *value = union(value, entries);
             }
@@ -148,7 +161,7 @@ impl Arguments {
     fn render(self) -> Vec<String> {
         self.flags
             .into_iter()
-            .map(|(name, value)| match value {
+            .map(|Flag { name, value }| match value {
                 Some(value) => format!("--{name}={value}"),
                 None => format!("--{name}"),
             })
@@ -170,7 +183,7 @@ fn union(defaults: &str, user_entries: &[&str]) -> String {
 /// Returns the entries of all comma-separated lists that the user passes with `flag`.
 pub fn entries(user: &[String], flag: &str) -> Result<Vec<String>, ArgumentError> {
     let given = parse(user)?;
-    let values = given.iter().filter(|(name, _)| name == flag).filter_map(|(_, value)| value.as_deref());
+    let values = given.iter().filter(|it| it.name == flag).filter_map(|it| it.value.as_deref());
     Ok(values.flat_map(|value| value.split(',')).map(|entry| entry.trim().to_owned()).collect())
 }
 
@@ -180,18 +193,17 @@ pub fn entries(user: &[String], flag: &str) -> Result<Vec<String>, ArgumentError
 /// Rendering the command line reports that error.
 pub fn flag_value(user: &[String], flag: &str) -> Option<String> {
     let given = parse(user).ok()?;
-    let (_, value) = given.into_iter().rfind(|(name, _)| name == flag)?;
-    value
+    given.into_iter().rfind(|it| it.name == flag)?.value
 }
 
 /// Parses `--flag=value`, `--flag value`, `--flag` and Go's single-dash forms into names and values.
-pub fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentError> {
+pub fn parse(user: &[String]) -> Result<Vec<Flag>, ArgumentError> {
     let mut flags: Vec<Flag> = Vec::new();
     for argument in user {
         let Some(stripped) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-')) else {
             // `--flag value`: a word without a dash belongs to the flag before it.
             match flags.last_mut() {
-                Some((_, value @ None)) => *value = Some(argument.clone()),
+                Some(previous) if previous.value.is_none() => previous.value = Some(argument.clone()),
                 _ => return Err(ArgumentError::NotAFlag { argument: argument.clone() }),
             }
             continue;
@@ -207,7 +219,7 @@ pub fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentE
         }
 
         // Kubernetes binaries accept `_` for `-`, which must not bypass the reserved flags.
-        flags.push((name.replace('_', "-"), value));
+        flags.push(Flag { name: name.replace('_', "-"), value });
     }
     Ok(flags)
 }

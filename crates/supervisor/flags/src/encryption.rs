@@ -88,7 +88,8 @@ pub fn encryption_keys(bytes: &[u8]) -> Result<Vec<EncryptionKey>, EncryptionKey
 
     let mut names = BTreeSet::new();
     for key in &keys {
-        if key.name.is_empty() || key.name.contains(':') || !names.insert(&key.name) {
+        let is_duplicate = !names.insert(&key.name);
+        if key.name.is_empty() || key.name.contains(':') || is_duplicate {
             return Err(EncryptionKeyError::Name { name: key.name.clone() });
         }
         let decoded = STANDARD.decode(&key.secret);
@@ -110,18 +111,11 @@ pub fn encryption_configuration(keys: &[EncryptionKey], settings: &EncryptionSet
     let secretbox = json!({ "secretbox": { "keys": keys } });
     let identity = json!({ "identity": {} });
 
-    let mut providers = vec![secretbox.clone(), identity.clone()];
-    if let Some(kms) = &settings.kms {
-        let plugin = json!({
-            "apiVersion": "v2",
-            "name": kms.name,
-            "endpoint": format!("unix://{}", kms.socket.display()),
-            "timeout": crate::apiserver::go_duration(kms.timeout),
-        });
-        // An encrypting plugin comes first (0). One that only decrypts comes after secretbox (1).
-        let position = usize::from(kms.decrypt_only);
-        providers.insert(position, json!({ "kms": plugin }));
-    }
+    let providers = match &settings.kms {
+        None => json!([secretbox, identity]),
+        Some(kms) if kms.decrypt_only => json!([secretbox, kms_provider(kms), identity]),
+        Some(kms) => json!([kms_provider(kms), secretbox, identity]),
+    };
 
     let resources: BTreeSet<&str> =
         settings.resources.iter().map(String::as_str).chain(["secrets"]).collect();
@@ -133,6 +127,16 @@ pub fn encryption_configuration(keys: &[EncryptionKey], settings: &EncryptionSet
             { "resources": ["*.*"], "providers": [identity, secretbox] },
         ],
     })
+}
+
+fn kms_provider(kms: &KmsPlugin) -> Value {
+    let plugin = json!({
+        "apiVersion": "v2",
+        "name": kms.name,
+        "endpoint": format!("unix://{}", kms.socket.display()),
+        "timeout": crate::apiserver::go_duration(kms.timeout),
+    });
+    json!({ "kms": plugin })
 }
 
 #[cfg(test)]

@@ -34,16 +34,14 @@ pub fn with_etcd_environment(
         if let Some(reservation) = reserved::find(etcd::RESERVED, &flag) {
             return Err(ArgumentError::ReservedVariable { name, reservation });
         }
-        if given.iter().any(|(other, _)| *other == flag) {
+        if given.iter().any(|other| other.name == flag) {
             return Err(ArgumentError::Conflict { name, flag });
         }
 
-        let prefix = format!("--{flag}=");
-        let Some(index) = arguments.iter().position(|argument| argument.starts_with(&prefix)) else {
+        let Some(default) = take_flag(&mut arguments, &flag) else {
             // The supervisor has no default for this flag, so etcd inherits the variable as it is.
             continue;
         };
-        let default = arguments.remove(index).split_off(prefix.len());
 
         // etcd no longer gets the default as a flag, so the variable must carry it: in place of an
         // empty value, or in front of the user's entries of a list. Any other value replaces it.
@@ -54,6 +52,14 @@ pub fn with_etcd_environment(
         }
     }
     Ok(EtcdCommand { arguments, environment })
+}
+
+/// Removes the first `--flag=value` from `arguments`, and returns its value.
+fn take_flag(arguments: &mut Vec<String>, flag: &str) -> Option<String> {
+    let prefix = format!("--{flag}=");
+    let index = arguments.iter().position(|argument| argument.starts_with(&prefix))?;
+    let argument = arguments.remove(index);
+    argument.strip_prefix(&prefix).map(str::to_owned)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base_names::Component;
 
-use crate::argument::{ArgumentError, parse};
+use crate::argument::{ArgumentError, Flag, parse};
 use crate::reserved::{GENERAL, Launcher, Reservation, Reserved, find};
 use crate::{apiserver, controller_manager, etcd, konnectivity, leader_elected, scheduler};
 
@@ -30,7 +30,7 @@ pub fn check_extra_arguments(
     launcher: Launcher,
 ) -> Result<(), ArgumentError> {
     let reserved: Vec<_> = reserved_flags(component).into_iter().collect();
-    for (flag, _value) in parse(user)? {
+    for Flag { name: flag, .. } in parse(user)? {
         if let Some(reservation) = find(&reserved, &flag) {
             return Err(ArgumentError::Reserved { flag, reservation, launcher });
         }

@@ -23,7 +23,7 @@ mod version;
 mod watch_cache;
 
 pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, etcd_prefix, kube_apiserver};
-pub use argument::{ArgumentError, entries as flag_entries, flag_value, parse as parse_flags};
+pub use argument::{ArgumentError, Flag, entries as flag_entries, flag_value, parse as parse_flags};
 pub use authentication::authentication_configuration;
 pub use client_go::client_go_environment;
 pub use cloud_controller_manager::{CloudControllerManagerFlags, cloud_controller_manager};

@@ -31,6 +31,8 @@ const MAX_PART_BYTES: u32 = 32 << 20;
 /// How long a new connection waits for the previous session to end. The end of a client's previous
 /// connection can arrive after the start of its next one.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause after a connection could not be accepted.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(3);
 const RELAY_BUFFER_BYTES: usize = 256 * 1024;
 
 /// A message could not be exchanged.
@@ -174,21 +176,24 @@ pub async fn serve_concurrently<E: std::error::Error>(
     idle_timeout: Duration,
     session: impl AsyncFn(&mut Channel) -> Result<(), E>,
 ) -> Infallible {
-    let session = &session;
-    let respond = |mut channel: Channel| async move {
-        let result = Box::pin(session(&mut channel)).await;
-        if let Err(error) = result {
-            // The client prints the error. If this write fails, the client is gone and cannot be told.
-            let _has_left = channel.write(&Envelope::<()>::Failed(error_chain(&error)), &[]).await;
-        }
-    };
-
     let mut clients = FuturesUnordered::<LocalBoxFuture<'_, ()>>::new();
     loop {
         tokio::select! {
-            channel = accept(listener, idle_timeout) => clients.push(Box::pin(respond(channel))),
+            channel = accept(listener, idle_timeout) => clients.push(Box::pin(serve_client(channel, &session))),
             Some(()) = clients.next() => {}
         }
+    }
+}
+
+/// Runs `session` for one client, and sends that client the session's error.
+async fn serve_client<E: std::error::Error>(
+    mut channel: Channel,
+    session: &impl AsyncFn(&mut Channel) -> Result<(), E>,
+) {
+    let result = Box::pin(session(&mut channel)).await;
+    if let Err(error) = result {
+        // The client prints the error. If this write fails, the client is gone and cannot be told.
+        let _has_left = channel.write(&Envelope::<()>::Failed(error_chain(&error)), &[]).await;
     }
 }
 
@@ -199,7 +204,7 @@ async fn accept(listener: &UnixListener, idle_timeout: Duration) -> Channel {
             Ok((stream, _)) => return Channel::new(stream, idle_timeout),
             Err(error) => tracing::warn!(%error, "cannot accept a connection for a command"),
         }
-        sleep(HANDOVER_TIMEOUT).await;
+        sleep(ACCEPT_RETRY_DELAY).await;
     }
 }
 

@@ -32,4 +32,4 @@ pub use error::{ConfigError, ensure, parse, required};
 pub use node_gates::NodeGates;
 pub use scalars::{Bytes, CertificateName, HostPort, InvalidScalar, Period, Text};
 pub use scope::{ETCD_CLIENT, Scope, key_scopes};
-pub use typed::Config;
+pub use typed::{Config, Section};

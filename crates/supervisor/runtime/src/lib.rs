@@ -35,7 +35,8 @@ pub use credentials::files::inputs::FileInput;
 pub use lifecycle::memory_limit::container_memory_limit;
 pub use probes::skew::report_skew;
 pub use process::command_line::{
-    ExtraCommand, FatalError, NoExtraCommand, block_on, process_main, service_main, supervisor_main,
+    ExtraCommand, FatalError, LaunchMode, NoExtraCommand, block_on, process_main, service_main,
+    supervisor_main,
 };
 pub use process::component::{Service, SupervisedComponent};
 pub use process::configuration::load_config;

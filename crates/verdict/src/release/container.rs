@@ -131,7 +131,6 @@ pub(super) fn in_its_container(pod: &Pod) -> Option<PodState> {
 /// call the container.
 fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<PodState> {
     let state = container.state.clone().unwrap_or_default();
-    let since_not_ready = pod.condition("Ready").and_then(since);
 
     if let Some(terminated) = state.terminated {
         let text = format!("{kind} {} {}", container.name, describe_exit(&terminated));
@@ -144,32 +143,51 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
         ));
     }
 
+    // A container that has not terminated and does not wait counts as running.
     let waiting = state.waiting?;
     let kubelet_reason = waiting.reason.unwrap_or_else(|| "Pending".to_owned());
     if matches!(kubelet_reason.as_str(), "ContainerCreating" | "PodInitializing" | "Pending") {
-        if has_sandbox(pod) {
-            let text = format!("{} is pulling the image of {kind} {}", node(pod), container.name);
-            return Some(PodState::new(Cause::Pulling, RowState::Pending, text, since_not_ready));
-        }
-        let text = format!("{} is preparing volumes, network and images", node(pod));
-        return Some(PodState::new(Cause::Preparing, RowState::Pending, text, since_not_ready));
+        return Some(being_created(pod, container, kind));
+    }
+    Some(failing_to_start(pod, container, kind, kubelet_reason, waiting.message))
+}
+
+/// Returns the state of a Pod whose container the kubelet is still creating.
+fn being_created(pod: &Pod, container: &ContainerStatus, kind: &str) -> PodState {
+    let since_not_ready = pod.condition("Ready").and_then(since);
+    if has_sandbox(pod) {
+        let text = format!("{} is pulling the image of {kind} {}", node(pod), container.name);
+        return PodState::new(Cause::Pulling, RowState::Pending, text, since_not_ready);
     }
 
+    let text = format!("{} is preparing volumes, network and images", node(pod));
+    PodState::new(Cause::Preparing, RowState::Pending, text, since_not_ready)
+}
+
+/// Returns the state of a Pod whose container has crashed, or that the kubelet cannot start.
+fn failing_to_start(
+    pod: &Pod,
+    container: &ContainerStatus,
+    kind: &str,
+    kubelet_reason: String,
+    kubelet_message: Option<String>,
+) -> PodState {
     let last_exit = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
-    let text = match (last_exit, waiting.message) {
+    let text = match (last_exit, kubelet_message) {
         // The kubelet's message gives only the backoff time, not the cause.
         (Some(exit), _) => format!("{kind} {} {}", container.name, describe_exit(exit)),
         (None, Some(message)) => format!("{kind} {}: {message}", container.name),
         (None, None) => format!("{kind} {} is not starting", container.name),
     };
 
-    let since = last_exit.and_then(|exit| timestamp(exit.finished_at.as_ref()?)).or(since_not_ready);
+    let exited_at = last_exit.and_then(|exit| timestamp(exit.finished_at.as_ref()?));
+    let since_not_ready = pod.condition("Ready").and_then(since);
     let cause = match kubelet_reason.as_str() {
         "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => Cause::Image,
         _ if last_exit.is_some() => Cause::Exited,
         _ => Cause::Kubelet,
     };
-    Some(PodState::new(cause, RowState::Kubernetes(kubelet_reason), text, since))
+    PodState::new(cause, RowState::Kubernetes(kubelet_reason), text, exited_at.or(since_not_ready))
 }
 
 /// Returns whether the Pod has its volumes and its network.

@@ -27,11 +27,11 @@ pub(super) struct Workload {
     template: PodTemplateSpec,
     desired: i32,
     /// The number of Pods that the controller counts.
-    pods: i32,
+    pod_count: i32,
     /// The number of those Pods that have the latest spec.
     updated: i32,
     /// Whether the controller has observed the latest spec.
-    observed: bool,
+    is_observed: bool,
     /// How long the controller waits after a Pod has become ready. `None` if it does not drive the
     /// rollout, or the operator has paused it.
     min_ready: Option<Duration>,
@@ -63,11 +63,9 @@ impl Workload {
             .flatten()
             .find(|condition| condition.type_ == "ReplicaFailure" && condition.status == "True");
 
-        let (min_ready, pause_notice) = if spec.paused == Some(true) {
-            (None, Some("the rollout is paused".to_owned()))
-        } else {
-            (Some(Duration::seconds(spec.min_ready_seconds.unwrap_or(0).into())), None)
-        };
+        let is_rollout_paused = spec.paused == Some(true);
+        let min_ready = Duration::seconds(spec.min_ready_seconds.unwrap_or(0).into());
+        let pause_notice = is_rollout_paused.then(|| "the rollout is paused".to_owned());
 
         Some(Self {
             component: component_of(&deployment.metadata, spec.template.spec.as_ref()?)?,
@@ -76,10 +74,10 @@ impl Workload {
             kind: Kind::Deployment,
             template: spec.template.clone(),
             desired: spec.replicas.unwrap_or(1),
-            pods: status.replicas.unwrap_or(0),
+            pod_count: status.replicas.unwrap_or(0),
             updated: status.updated_replicas.unwrap_or(0),
-            observed: is_observed(&deployment.metadata, status.observed_generation),
-            min_ready,
+            is_observed: is_observed(&deployment.metadata, status.observed_generation),
+            min_ready: if is_rollout_paused { None } else { Some(min_ready) },
             rejection: failed.as_ref().map(rejection),
             changed: last_change(&deployment.metadata),
             blocked_by: failed.and_then(|condition| condition.message).or(pause_notice),
@@ -100,9 +98,9 @@ impl Workload {
                 first: spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0),
             },
             desired: spec.replicas.unwrap_or(1),
-            pods: status.replicas,
+            pod_count: status.replicas,
             updated: status.updated_replicas.unwrap_or(0),
-            observed: is_observed(&set.metadata, status.observed_generation),
+            is_observed: is_observed(&set.metadata, status.observed_generation),
             // etcd's leader drives this rollout, and itself reports why it waits.
             min_ready: None,
             rejection: None,
@@ -119,11 +117,7 @@ impl Workload {
     /// Returns whether a Pod has the template's images and settings. A comparison of revisions would
     /// need permission to list `ReplicaSets`, and would lag behind the controller.
     pub(super) fn has_template_of(&self, pod: &Pod) -> bool {
-        let is_in_pod = |wanted: &Container| {
-            containers(pod.spec.as_ref())
-                .any(|it| it.name == wanted.name && it.image == wanted.image && it.args == wanted.args)
-        };
-        let has_containers = containers(self.template.spec.as_ref()).all(is_in_pod);
+        let has_containers = containers(self.template.spec.as_ref()).all(|wanted| has_container(pod, wanted));
 
         let mut annotations = self.template.metadata.iter().flat_map(|it| it.annotations.iter().flatten());
         let value_in_pod = |key| pod.metadata.annotations.as_ref()?.get(key);
@@ -178,12 +172,12 @@ impl Workload {
                 pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_some()).count()
             }
         };
-        let old = usize::try_from(self.pods - self.updated).unwrap_or(0).saturating_sub(terminating);
+        let old = usize::try_from(self.pod_count - self.updated).unwrap_or(0).saturating_sub(terminating);
 
-        let reason = if !self.observed {
+        let reason = if !self.is_observed {
             "the controller has not observed the latest spec yet".to_owned()
         } else if old > 0 {
-            let count = format!("{old} of {} Pods are not updated yet", self.pods);
+            let count = format!("{old} of {} Pods are not updated yet", self.pod_count);
             match progress {
                 Some(progress) => format!("{count}; {progress}"),
                 None => count,
@@ -200,7 +194,7 @@ impl Workload {
     /// stopping Pod has its own row and its own limit.
     fn is_stalled(&self, pods: &[&Pod], now: OffsetDateTime) -> bool {
         // A controller should observe a new spec at once, even if it does not drive the rollout.
-        let planned_wait = if self.observed { self.min_ready } else { Some(Duration::ZERO) };
+        let planned_wait = if self.is_observed { self.min_ready } else { Some(Duration::ZERO) };
         let Some(planned_wait) = planned_wait else { return false };
         let Some(changed) = self.changed else { return false };
 
@@ -214,7 +208,7 @@ impl Workload {
 
     fn row(&self, name: &str, cause: Cause, state: RowState, reason: &str) -> InstanceStatus {
         // The controller's rejection is the better cause, unless it is about an earlier spec.
-        let cause = if self.observed { self.rejection.unwrap_or(cause) } else { cause };
+        let cause = if self.is_observed { self.rejection.unwrap_or(cause) } else { cause };
         InstanceStatus {
             cause,
             since: self.changed,
@@ -242,6 +236,12 @@ fn last_change(metadata: &ObjectMeta) -> Option<OffsetDateTime> {
 
 fn containers(spec: Option<&PodSpec>) -> impl Iterator<Item = &Container> {
     spec.into_iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers))
+}
+
+/// Returns whether the Pod has a container with the name, the image and the arguments of `wanted`.
+fn has_container(pod: &Pod, wanted: &Container) -> bool {
+    containers(pod.spec.as_ref())
+        .any(|it| it.name == wanted.name && it.image == wanted.image && it.args == wanted.args)
 }
 
 fn is_paused(metadata: &ObjectMeta, replicas: Option<i32>) -> bool {

@@ -50,9 +50,9 @@ pub(super) struct Causes<'a> {
 
 impl<'a> Causes<'a> {
     pub(super) fn new(status: &'a ControlPlaneStatus, all: &'a [Located<'a>], now: OffsetDateTime) -> Self {
-        let authority = of_authority(status, all);
+        let authority = authority_fault(status, all);
         let quorum = member_fault_blocking_quorum(status, all);
-        let etcd = of_etcd(status, authority, quorum)
+        let etcd = etcd_obstacle(status, authority, quorum)
             .or_else(|| find_outage(all, Reason::EtcdUnavailable))
             .or_else(|| find_outage(all, Reason::EtcdRejectsWrites));
         let tunnel = find(all, Reason::NoKonnectivityAgent, None);
@@ -98,7 +98,7 @@ impl<'a> Causes<'a> {
         }
 
         self.of_instance(instance)
-            .or_else(|| keeps_service_unready(instance))
+            .or_else(|| service_obstacle(instance))
             .or_else(|| self.lost_volume(instance))
             .or_else(|| self.stalled_rollout(instance))
     }
@@ -200,31 +200,31 @@ impl<'a> Causes<'a> {
 
 /// Returns the first problem with this reason, of a component or else of the whole control plane.
 fn find<'a>(all: &'a [Located<'a>], reason: Reason, component: Option<Component>) -> Option<&'a Problem> {
-    let mut found = all.iter().filter(|(_, instance)| instance.map(|it| it.component) == component);
-    found.find(|(problem, _)| problem.reason == reason).map(|(problem, _)| problem)
+    let mut found = all.iter().filter(|it| it.component() == component).map(|it| &it.problem);
+    found.find(|problem| problem.reason == reason)
 }
 
 /// Returns the first problem with this reason that makes the API unavailable.
 fn find_outage<'a>(all: &'a [Located<'a>], reason: Reason) -> Option<&'a Problem> {
-    let mut problems = all.iter().map(|(problem, _)| problem);
+    let mut problems = all.iter().map(|it| &it.problem);
     problems.find(|problem| problem.reason == reason && problem.effect == Effect::Unavailable)
 }
 
 /// Returns why no certificate authority is ready.
-fn of_authority<'a>(status: &ControlPlaneStatus, all: &'a [Located<'a>]) -> Option<&'a Problem> {
+fn authority_fault<'a>(status: &ControlPlaneStatus, all: &'a [Located<'a>]) -> Option<&'a Problem> {
     if status.ready(CertificateAuthority) > 0 {
         return None;
     }
 
     all.iter()
-        .filter(|(_, instance)| instance.is_some_and(|it| it.component == CertificateAuthority))
-        .map(|(problem, _)| problem)
+        .filter(|it| it.component() == Some(CertificateAuthority))
+        .map(|it| &it.problem)
         .filter(|problem| problem.effect.is_fault())
         .min_by_key(|problem| problem.reason)
 }
 
 /// Returns what holds up etcd: a node or disk, or else the cause for `authority` or for `quorum`.
-fn of_etcd<'a>(
+fn etcd_obstacle<'a>(
     status: &'a ControlPlaneStatus,
     authority: Option<&'a Problem>,
     quorum: Option<&'a Problem>,
@@ -266,15 +266,25 @@ fn member_fault_blocking_quorum<'a>(
         return None;
     }
 
-    let is_cause = |problem: &Problem, member: &InstanceStatus| match problem.reason {
+    for Located { problem, instance } in all {
+        if let Some(member) = instance
+            && member.component == Etcd
+            && problem.effect.is_fault()
+            && blocks_quorum(problem, member, status)
+        {
+            return Some(problem);
+        }
+    }
+    None
+}
+
+/// Returns whether a fault of `member` can be why etcd has no quorum.
+fn blocks_quorum(fault: &Problem, member: &InstanceStatus, status: &ControlPlaneStatus) -> bool {
+    match fault.reason {
         Reason::EtcdDataLost => true,
-        Reason::CredentialsRejected => lacks_certificates(status) && explains_unreadiness(problem, member),
+        Reason::CredentialsRejected => lacks_certificates(status) && explains_unreadiness(fault, member),
         _ => false,
-    };
-    let found = all.iter().find(|(problem, instance)| {
-        problem.effect.is_fault() && instance.is_some_and(|it| it.component == Etcd && is_cause(problem, it))
-    });
-    found.map(|(problem, _)| problem)
+    }
 }
 
 fn is_quorum_loss(problem: &Problem) -> bool {
@@ -288,7 +298,7 @@ fn lacks_certificates(status: &ControlPlaneStatus) -> bool {
 
 /// Returns the problem that keeps the certificate authority or cluster-bootstrap from getting
 /// ready. The readiness of a supervisor depends on its child instead.
-fn keeps_service_unready(instance: &InstanceStatus) -> Option<&Problem> {
+fn service_obstacle(instance: &InstanceStatus) -> Option<&Problem> {
     let is_service = matches!(instance.component, CertificateAuthority | Component::ClusterBootstrap);
     if !is_service || !only_waits(instance) {
         return None;

@@ -39,6 +39,17 @@ impl Suspect<'_> {
         }
     }
 
+    /// Formats the message and the name of this suspect, and the names of `others`.
+    fn quote(&self, others: &[Self]) -> String {
+        let message = &self.problem.message;
+        if others.is_empty() {
+            return format!("{message} ({})", self.instance.name);
+        }
+
+        let names: Vec<_> = others.iter().map(|it| it.instance.name.as_str()).collect();
+        format!("{message} ({}; also not ready: {})", self.instance.name, names.join(", "))
+    }
+
     fn is_unresponsive(&self) -> bool {
         self.instance.state == RowState::Unresponsive || self.instance.signals.unresponsive
     }
@@ -100,7 +111,9 @@ fn describe(
         suspects.retain(|it| !awaits_quorum(it.instance));
     }
     suspects.sort_by_key(Suspect::rank);
-    let Some(first) = suspects.first() else { return Problem::new(reason, summaries.failed, "") };
+    let Some((first, others)) = suspects.split_first() else {
+        return Problem::new(reason, summaries.failed, "");
+    };
 
     let none_responds = suspects.iter().all(Suspect::is_unresponsive);
     let has_reports = status.instances.iter().any(|it| matches!(it.state, RowState::Reported(_)));
@@ -115,18 +128,18 @@ fn describe(
     };
 
     let names: Vec<_> = suspects.iter().map(|it| it.instance.name.as_str()).collect();
-    let Problem { message, remedy, .. } = first.problem;
-    let cause = match names.as_slice() {
-        [others @ .., last] if none_responds && !others.is_empty() => {
-            format!("{} and {last} do not respond", others.join(", "))
-        }
-        [_, others @ ..] if is_failure && !others.is_empty() => {
-            format!("{message} ({}; also not ready: {})", first.instance.name, others.join(", "))
-        }
-        _ => format!("{message} ({})", first.instance.name),
+    let cause = if none_responds
+        && let [earlier @ .., last] = names.as_slice()
+        && !earlier.is_empty()
+    {
+        format!("{} and {last} do not respond", earlier.join(", "))
+    } else if is_failure {
+        first.quote(others)
+    } else {
+        first.quote(&[])
     };
 
-    let outage = Problem::new(reason, format!("{summary}: {cause}"), remedy);
+    let outage = Problem::new(reason, format!("{summary}: {cause}"), &first.problem.remedy);
     if none_responds || first.problem.reason != Reason::InstanceNotReady {
         return outage;
     }
@@ -151,6 +164,6 @@ fn find_suspects<'a>(
 
 /// Returns the most severe of the instance's problems.
 fn main_problem<'a>(instance: &InstanceStatus, problems: &'a [Located<'_>]) -> Option<&'a Problem> {
-    let own = problems.iter().filter(|(_, owner)| owner.is_some_and(|it| std::ptr::eq(it, instance)));
-    own.map(|(problem, _)| problem).min_by_key(|problem| Priority::of(problem))
+    let own = problems.iter().filter(|it| it.instance.is_some_and(|owner| std::ptr::eq(owner, instance)));
+    own.map(|it| &it.problem).min_by_key(|problem| Priority::of(problem))
 }

@@ -14,8 +14,22 @@ const SETTLE_TIME: Duration = Duration::seconds(30);
 /// The number of the admin kubeconfig before any revocation.
 const FIRST_ADMIN_KUBECONFIG: u64 = 1;
 
-/// A problem, and its instance unless it concerns the whole control plane.
-pub(super) type Located<'a> = (Problem, Option<&'a InstanceStatus>);
+/// A problem, and where it was found.
+pub(super) struct Located<'a> {
+    pub(super) problem: Problem,
+    /// `None` if the problem concerns the whole control plane.
+    pub(super) instance: Option<&'a InstanceStatus>,
+}
+
+impl Located<'_> {
+    pub(super) fn in_control_plane(problem: Problem) -> Self {
+        Self { problem, instance: None }
+    }
+
+    pub(super) fn component(&self) -> Option<Component> {
+        self.instance.map(|it| it.component)
+    }
+}
 
 /// Returns what an instance reports, and why it is not ready.
 pub(super) fn of_instance(
@@ -27,10 +41,10 @@ pub(super) fn of_instance(
     problems.retain(|it| !is_stalled_by_another_instance(it, instance, status));
     for problem in &mut problems {
         confirm_a_stalled_rollout(problem, instance, status);
-        outlast_a_rollback(problem, instance);
+        excuse_a_superseded_pod(problem, instance);
         limit_outage_to_one_server(problem, instance, status);
         excuse_a_stale_connection(problem, instance, status, now);
-        name_the_memory_value(problem, instance, status, now);
+        name_the_memory_setting(problem, instance, status, now);
     }
 
     if instance.ready {
@@ -76,7 +90,7 @@ fn confirm_a_stalled_rollout(problem: &mut Problem, instance: &InstanceStatus, s
 
 /// Keeps the problem of a superseded Pod from failing `wait`. After a rollback, the Pod with the
 /// rejected values is about to be replaced.
-fn outlast_a_rollback(problem: &mut Problem, instance: &InstanceStatus) {
+fn excuse_a_superseded_pod(problem: &mut Problem, instance: &InstanceStatus) {
     // etcd's leader is the exception. It rejects the new template before it replaces any Pod, so
     // its own Pod is superseded although the rejection is current.
     let drives_rollout = instance.component == Component::Etcd && instance.ready;
@@ -116,7 +130,7 @@ fn excuse_a_stale_connection(
 
 /// Replaces the remedy of a memory problem with one that names the setting to raise. The supervisor
 /// does not know that setting, because it depends on the installation.
-fn name_the_memory_value(
+fn name_the_memory_setting(
     problem: &mut Problem,
     instance: &InstanceStatus,
     status: &ControlPlaneStatus,

@@ -16,6 +16,27 @@ const SHORT_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a Pod may stay in one state while it stops, or while all desired replicas serve.
 const ROLLOUT_PATIENCE: Duration = Duration::from_mins(5);
 
+/// The kinds of normal steps, by how long they may take.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// It normally takes a few seconds.
+    Short,
+    /// It is part of a start or a restart.
+    Start,
+    /// A drain, a defragmentation or the pull of an image.
+    Long,
+}
+
+impl Step {
+    fn patience(self) -> Duration {
+        match self {
+            Self::Short => SHORT_PATIENCE,
+            Self::Start => LONG_WAIT,
+            Self::Long => ROLLOUT_PATIENCE,
+        }
+    }
+}
+
 /// Returns whether an unready instance is in a normal step that has not taken too long.
 pub(super) fn is_expected(
     instance: &InstanceStatus,
@@ -28,38 +49,37 @@ pub(super) fn is_expected(
     }
 
     let is_within = |patience: Duration| instance.since.is_none_or(|since| now - since < patience);
-    let patience = patience(instance, &status.installation);
-    if patience.is_some_and(is_within) {
+    let step = normal_step(instance, &status.installation);
+    if step.map(Step::patience).is_some_and(is_within) {
         return true;
     }
 
     // An old or starting Pod gets more time while all desired replicas serve.
     let is_surplus = status.ready(instance.component) >= status.desired(instance.component);
-    // `LONG_WAIT` is the patience for the steps of a start or a restart.
-    let is_old_or_starting = instance.superseded || patience == Some(LONG_WAIT);
+    let is_old_or_starting = instance.superseded || step == Some(Step::Start);
     is_surplus && is_old_or_starting && is_within(ROLLOUT_PATIENCE)
 }
 
-/// Returns how long the instance's current step may take, or `None` if it is not a normal step.
-fn patience(instance: &InstanceStatus, installation: &Installation) -> Option<Duration> {
+/// Returns the kind of the instance's current step, or `None` if it is not a normal step.
+fn normal_step(instance: &InstanceStatus, installation: &Installation) -> Option<Step> {
     // The first arm that matches decides.
     match (instance.cause, &instance.state) {
         _ if instance.signals.crashed => None,
-        _ if instance.signals.defragmenting => Some(ROLLOUT_PATIENCE),
-        (_, RowState::Reported(State::Draining)) => Some(ROLLOUT_PATIENCE),
-        (_, RowState::Reported(State::Restarting)) => Some(LONG_WAIT),
-        (_, RowState::Reported(State::Stopped)) => Some(SHORT_PATIENCE),
+        _ if instance.signals.defragmenting => Some(Step::Long),
+        (_, RowState::Reported(State::Draining)) => Some(Step::Long),
+        (_, RowState::Reported(State::Restarting)) => Some(Step::Start),
+        (_, RowState::Reported(State::Stopped)) => Some(Step::Short),
         _ if follows_container_crash(instance, installation) => None,
         // The instance was ready before, so it is not starting.
         _ if instance.signals.unready_since.is_some() => None,
         (Cause::Missing | Cause::NoVolume, _)
         | (Cause::Waiting, RowState::Unresponsive | RowState::Reported(State::Running)) => {
             // Without a start time, the patience would never run out, so there is none.
-            instance.since.is_some().then_some(SHORT_PATIENCE)
+            instance.since.is_some().then_some(Step::Short)
         }
-        (Cause::Preparing | Cause::Waiting, _) => Some(LONG_WAIT),
+        (Cause::Preparing | Cause::Waiting, _) => Some(Step::Start),
         // A kubelet does not report how far a pull is. A pull that fails has another cause.
-        (Cause::Pulling, _) => Some(ROLLOUT_PATIENCE),
+        (Cause::Pulling, _) => Some(Step::Long),
         _ => None,
     }
 }

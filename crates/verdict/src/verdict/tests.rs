@@ -423,11 +423,11 @@ proptest! {
         let (verdict, all) = (Verdict::of(&status, NOW), all_problems(&status, NOW));
         for on_wait in [&[OnWait::Fail][..], &[OnWait::Fail, OnWait::Wait][..]] {
             let counts = |it: &Problem| on_wait.contains(&it.on_wait) && it.reason != Reason::RotationInProgress;
-            let expected = all.iter().any(|(it, _)| counts(it));
+            let expected = all.iter().any(|it| counts(&it.problem));
             prop_assert_eq!(verdict.outstanding(false).any(|it| counts(&it.problem)), expected);
         }
 
-        for (problem, _) in all.iter().filter(|(it, _)| INDEPENDENT.contains(&it.reason)) {
+        for problem in all.iter().map(|it| &it.problem).filter(|it| INDEPENDENT.contains(&it.reason)) {
             let is_same = |it: &Problem| it.reason == problem.reason && it.message == problem.message;
             prop_assert!(verdict.problems.iter().any(|it| is_same(&it.problem)));
         }

@@ -81,7 +81,7 @@ async fn download(
         planned => planned?,
     };
     if let Some(accepted) = accepted {
-        restore.check_destination(CLUSTER, None, accepted).await?;
+        restore.prepare_for(CLUSTER, None, accepted).await?;
     }
 
     // A memory file system spares thousands of disk flushes.

@@ -242,12 +242,12 @@ fn the_states_before_a_wrong_recipient_restore_once_older_keys_are_accepted() {
 
         let timeline = restore.timeline().to_owned();
         for entries in [vec![], vec![Loss::NewestKeys.entry("another"), Loss::Timeline.entry(&timeline)]] {
-            let checked = restore.check_destination(CLUSTER, None, &AcceptedChanges(entries)).await;
+            let checked = restore.prepare_for(CLUSTER, None, &AcceptedChanges(entries)).await;
             assert!(matches!(checked, Err(RestoreError::OlderKeys { .. })), "{checked:?}");
         }
 
         let accepted = AcceptedChanges(vec![Loss::NewestKeys.entry(&timeline)]);
-        restore.check_destination(CLUSTER, None, &accepted).await.unwrap();
+        restore.prepare_for(CLUSTER, None, &accepted).await.unwrap();
         assert_eq!(restore.admin_kubeconfig, 2);
     });
 }
@@ -279,7 +279,7 @@ fn the_backup_of_another_cluster_is_not_restored_unasked_and_sets_no_number() {
         assert!(matches!(plan(CLUSTER).await, Err(RestoreError::Plan(PlanError::AmbiguousTimeline { .. }))));
         let mut restore = plan(&own.id).await.unwrap();
         let accepted = AcceptedChanges(vec![Loss::Timeline.entry(&other.id)]);
-        restore.check_destination(CLUSTER, None, &accepted).await.unwrap();
+        restore.prepare_for(CLUSTER, None, &accepted).await.unwrap();
         assert_eq!((restore.admin_kubeconfig, restore.later_keys.len()), (1, 0));
 
         // The older timeline could be the planted one.

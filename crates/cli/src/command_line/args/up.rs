@@ -1,6 +1,6 @@
 //! The flags of `pilothouse up`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -72,8 +72,12 @@ struct Binaries {
 }
 
 impl UpArguments {
-    pub(crate) fn request(self) -> Result<UpRequest> {
-        let values = self.document()?;
+    /// Builds the request. The background process of `--detach` consumes its values file here.
+    pub(crate) fn into_request(self) -> Result<UpRequest> {
+        let values = match &self.background {
+            Some(file) => take_values_file(file)?,
+            None => self.values_with_shortcuts()?,
+        };
         let supervisors = self.binaries.supervisors.or_else(own_directory);
         Ok(UpRequest {
             values,
@@ -85,15 +89,7 @@ impl UpArguments {
         })
     }
 
-    /// Returns the given values, with the shortcuts applied. The background process of `--detach`
-    /// instead reads them from the file that its parent has written, and removes that file.
-    fn document(&self) -> Result<Document> {
-        if let Some(file) = &self.background {
-            let text = base_fs::read_private(file, MAX_VALUES_SIZE)?;
-            base_fs::remove_file(file)?;
-            return Ok(Document::parse(&String::from_utf8_lossy(&text), "--background")?);
-        }
-
+    fn values_with_shortcuts(&self) -> Result<Document> {
         let mut values = self.values.document()?;
         let given = &self.shortcuts;
         for (key, value) in [
@@ -109,6 +105,13 @@ impl UpArguments {
         }
         Ok(values)
     }
+}
+
+/// Reads and removes the file in which `--detach` passes the values to its background process.
+fn take_values_file(file: &Path) -> Result<Document> {
+    let text = base_fs::read_private(file, MAX_VALUES_SIZE)?;
+    base_fs::remove_file(file)?;
+    Ok(Document::parse(&String::from_utf8_lossy(&text), "--background")?)
 }
 
 /// Converts `--advertise-address` into the list that it sets.

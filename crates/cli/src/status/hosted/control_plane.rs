@@ -63,7 +63,7 @@ impl HostedControlPlane {
                 self.access.release
             );
         }
-        Err(self.not_found().await?)
+        Err(anyhow!(self.explain_absence().await?))
     }
 
     /// Returns a row for each existing or missing instance and for each workload that is rolling out.
@@ -91,7 +91,7 @@ impl HostedControlPlane {
         // could hide that it has begun.
         let pods = self.list::<Pod>("pods").await?;
         let (deployments, stateful_sets) = workloads?;
-        let answers = self.answers(&pods).await?;
+        let answers = self.request_statuses(&pods).await?;
         let mut observation =
             Observation { pods, deployments, stateful_sets, answers, ..Observation::default() };
 
@@ -104,7 +104,7 @@ impl HostedControlPlane {
 
         let status = observation.status(now);
         if status.instances.is_empty() && !status.is_paused() {
-            Err(self.not_found().await?)
+            Err(anyhow!(self.explain_absence().await?))
         } else {
             Ok(status)
         }
@@ -114,7 +114,7 @@ impl HostedControlPlane {
         let name = ReleaseObjects::of(self.access.release.to_string()).pause_record();
         let action = format!("get ConfigMap {name} in namespace {}", self.connection.namespace);
         let response = timeout(self.access.timeout, self.objects::<ConfigMap>().get_opt(&name)).await;
-        self.check(response, "get", "configmaps", action)
+        self.interpret(response, "get", "configmaps", action)
     }
 
     /// Lists the namespace's eviction Events. Returns `None` after a failure, which is no error,
@@ -128,7 +128,7 @@ impl HostedControlPlane {
 
     /// Requests `/statusz` from all Pods concurrently, and returns the results by Pod name. Fails
     /// only if the user may not forward ports.
-    async fn answers(&self, pods: &[Pod]) -> Result<BTreeMap<String, Answer>, HostedError> {
+    async fn request_statuses(&self, pods: &[Pod]) -> Result<BTreeMap<String, Answer>, HostedError> {
         let mut requests = JoinSet::new();
         for pod in pods {
             let Some(port) = status_port(pod) else { continue };
@@ -166,7 +166,7 @@ impl HostedControlPlane {
         let labelled = ListParams::default().labels(&format!("{}={}", labels::INSTANCE, self.access.release));
         let action = format!("list {resource} in namespace {}", self.connection.namespace);
         let response = timeout(self.access.timeout, self.objects::<K>().list(&labelled)).await;
-        Ok(self.check(response, "list", resource, action)?.items)
+        Ok(self.interpret(response, "list", resource, action)?.items)
     }
 
     /// Returns a client for the release's namespace.
@@ -177,32 +177,31 @@ impl HostedControlPlane {
         Api::namespaced(self.connection.client.clone(), &self.connection.namespace)
     }
 
-    /// Explains an empty result: either the namespace or the release does not exist. `Ok` holds
-    /// that explanation, and `Err` a request that failed on the way.
-    async fn not_found(&self) -> Result<anyhow::Error> {
+    /// Finds out whether the namespace or only the release is missing, and returns the message.
+    async fn explain_absence(&self) -> Result<String, HostedError> {
         let Connection { namespace, server, .. } = &self.connection;
 
         let namespaces = Api::<Namespace>::all(self.connection.client.clone());
         let found = timeout(self.access.timeout, namespaces.get_opt(namespace)).await;
         // Only a definite "not found" counts. The user may lack the permission to read namespaces.
         if matches!(found, Ok(Ok(None))) {
-            return Ok(anyhow!(
+            return Ok(format!(
                 "there is no namespace {namespace} at {server}; check --namespace and --context"
             ));
         }
 
         let labelled = ListParams::default().labels(&format!("{}={}", labels::NAME, labels::CHART));
         let response = timeout(self.access.timeout, self.objects::<Pod>().list(&labelled)).await;
-        let pods = self.check(response, "list", "pods", format!("list pods in namespace {namespace}"))?;
+        let pods = self.interpret(response, "list", "pods", format!("list pods in namespace {namespace}"))?;
 
         let release = &self.access.release;
         let hint = suggest_releases(&pods.items);
-        Ok(anyhow!("there is no control plane {release} in namespace {namespace}; {hint}"))
+        Ok(format!("there is no control plane {release} in namespace {namespace}; {hint}"))
     }
 
     /// Returns the result of a request, or words its failure. `verb` and `resource` name the
     /// permission that it needs, and `action` completes the phrase "cannot".
-    fn check<T>(
+    fn interpret<T>(
         &self,
         response: Result<kube::Result<T>, Elapsed>,
         verb: &'static str,

@@ -290,8 +290,9 @@ impl DesiredMembers {
         members
     }
 
-    /// Finds the surplus members whose Pods still exist. They may hold the only copy of the data.
-    pub(crate) async fn find_surplus(&self) -> Result<(), ManagementError> {
+    /// Stores the surplus members whose Pods still exist, for [`Self::others_and_surplus`]. They may
+    /// hold the only copy of the data.
+    pub(crate) async fn refresh_surplus(&self) -> Result<(), ManagementError> {
         let Some(set) = self.set() else { return Ok(()) };
         let ordinals: Vec<u32> = self.known().iter().filter_map(|known| set.ordinal(&known.name)).collect();
         let Some(first) = ordinals.iter().min() else { return Ok(()) };
@@ -336,16 +337,16 @@ impl DesiredMembers {
 
     /// Reads the list again.
     pub(crate) async fn refresh(&self) -> Lookup {
-        match self.set() {
-            Some(set) => self.refresh_from(set).await.0,
-            None => Lookup::Included,
-        }
+        let Some(set) = self.set() else { return Lookup::Included };
+        let (lookup, _object) = self.refresh_from(set).await;
+        lookup
     }
 
     /// Like [`Self::refresh`], but waits for a slow management API. For a member without data, which
     /// cannot start without the list.
     pub(crate) async fn refresh_patiently(&self, set: &StatefulSetMembers) -> Lookup {
-        self.read(set, Duration::MAX).await.0
+        let (lookup, _object) = self.refresh_within(set, Duration::MAX).await;
+        lookup
     }
 
     /// Reads the list again unless that was attempted within `interval`.
@@ -358,10 +359,14 @@ impl DesiredMembers {
 
     /// Reads the list again, and also returns the `StatefulSet` if it exists.
     pub(crate) async fn refresh_from(&self, set: &StatefulSetMembers) -> (Lookup, Option<StatefulSet>) {
-        self.read(set, READ_TIMEOUT).await
+        self.refresh_within(set, READ_TIMEOUT).await
     }
 
-    async fn read(&self, set: &StatefulSetMembers, timeout: Duration) -> (Lookup, Option<StatefulSet>) {
+    async fn refresh_within(
+        &self,
+        set: &StatefulSetMembers,
+        timeout: Duration,
+    ) -> (Lookup, Option<StatefulSet>) {
         self.last_attempt.set(Some(Instant::now()));
         let api = set.api.clone();
         let name = set.name.clone();
@@ -369,21 +374,27 @@ impl DesiredMembers {
         // of `ManagementApi` whether the API is slow or down.
         let request = tokio::spawn(async move { find::<StatefulSet>(&api, &name).await });
 
-        match tokio::time::timeout(timeout, request).await.ok().and_then(Result::ok) {
-            Some(Ok(found)) => {
+        let Ok(Ok(response)) = tokio::time::timeout(timeout, request).await else {
+            let reason = format!("no response from {} within {timeout:?}", set.api.server());
+            return (Lookup::Unknown(reason), None);
+        };
+
+        match response {
+            Ok(found) => {
                 self.denials.reset();
-                (self.apply(set, scale(found.as_ref())), found)
+                (self.record_scale(set, scale(found.as_ref())), found)
             }
-            Some(Err(error)) => (self.classify_failure(&error), None),
-            None => {
-                (Lookup::Unknown(format!("no response from {} within {timeout:?}", set.api.server())), None)
-            }
+            Err(error) => (self.record_failure(&error), None),
         }
     }
 
     /// Records a failed read. Continued denials after a successful read mean an uninstall.
-    fn classify_failure(&self, error: &ManagementError) -> Lookup {
-        let is_revoked = is_denied(error) && self.denials.record();
+    fn record_failure(&self, error: &ManagementError) -> Lookup {
+        if !is_denied(error) {
+            return Lookup::Unknown(error.summary());
+        }
+
+        let is_revoked = self.denials.record();
         if is_revoked && self.ever_read.get() {
             return Lookup::NoMembers(format!("the permission to read it was revoked: {}", error.summary()));
         }
@@ -391,7 +402,7 @@ impl DesiredMembers {
     }
 
     /// Records a successful read. Without any desired Pods, the previous list stays in place.
-    fn apply(&self, set: &StatefulSetMembers, scale: Scale) -> Lookup {
+    fn record_scale(&self, set: &StatefulSetMembers, scale: Scale) -> Lookup {
         self.ever_read.set(true);
         match scale {
             Scale::Nothing(reason) => Lookup::NoMembers(reason.to_owned()),

@@ -20,9 +20,10 @@ const DEFRAG_METRIC: &str = "etcd_disk_defrag_inflight 1";
 /// A gauge in `storage/mvcc/metrics.go`.
 const WATCH_STREAMS_METRIC: &str = "etcd_debugging_mvcc_watch_stream_total ";
 const HEAP_METRIC: &str = "go_memstats_heap_alloc_bytes ";
-/// The counters whose difference is the number of snapshots that clients are reading. etcd has no
-/// gauge for that number.
-const CALL_METRICS: [&str; 2] = ["grpc_server_started_total{", "grpc_server_handled_total{"];
+/// The counter of gRPC calls that have begun. etcd has no gauge for the open ones.
+const STARTED_CALLS_METRIC: &str = "grpc_server_started_total{";
+/// The counter of gRPC calls that have ended.
+const HANDLED_CALLS_METRIC: &str = "grpc_server_handled_total{";
 /// The size limit of an HTTP response. The largest real response is `/metrics`, at about 150 KB.
 const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 
@@ -104,7 +105,8 @@ impl LocalEtcd {
     pub(crate) async fn load(&self) -> Option<Load> {
         let text = self.metrics().await?;
         let snapshot_calls = Some(r#"grpc_method="Snapshot""#);
-        let [started, handled] = CALL_METRICS.map(|name| sum_metric(&text, name, snapshot_calls));
+        let started = sum_metric(&text, STARTED_CALLS_METRIC, snapshot_calls);
+        let handled = sum_metric(&text, HANDLED_CALLS_METRIC, snapshot_calls);
         Some(Load { heap_bytes: sum_metric(&text, HEAP_METRIC, None), sends_snapshot: started > handled })
     }
 
@@ -124,18 +126,23 @@ impl LocalEtcd {
         Some(members.into_iter().map(PeerApiMember::listed).collect())
     }
 
+    /// Returns the cached clients, which are first rebuilt if their files have changed.
     async fn clients(&self) -> Result<Clients, EtcdError> {
         let cached = self.cached.borrow().clone();
-        let make = async || {
-            let endpoint = self.client_url.clone();
-            let http = http_client(&self.files.authority, Some(&self.files), HTTP_TIMEOUT)
-                .map_err(|cause| EtcdError::Client { endpoint, cause: cause.into() })?;
-            let grpc = MemberClient::local(self.client_url.clone(), &self.files).await?;
-            Ok(Clients { grpc, http })
-        };
+        let current =
+            CachedClient::or_new(cached, &self.files.paths(), async || self.build_clients().await).await?;
 
-        let cached = CachedClient::or_new(cached, &self.files.paths(), make).await?;
-        Ok(self.cached.borrow_mut().insert(cached).client.clone())
+        let clients = current.client.clone();
+        self.cached.replace(Some(current));
+        Ok(clients)
+    }
+
+    async fn build_clients(&self) -> Result<Clients, EtcdError> {
+        let endpoint = self.client_url.clone();
+        let http = http_client(&self.files.authority, Some(&self.files), HTTP_TIMEOUT)
+            .map_err(|cause| EtcdError::Client { endpoint, cause: cause.into() })?;
+        let grpc = MemberClient::local(self.client_url.clone(), &self.files).await?;
+        Ok(Clients { grpc, http })
     }
 }
 

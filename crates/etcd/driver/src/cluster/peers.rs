@@ -44,11 +44,7 @@ impl Peers {
 
     /// The peers as the startup planner sees them.
     pub(crate) async fn live_view(&self) -> LiveView {
-        let queries = self.spawn(self.desired.others_and_surplus(), async |peer: Peer| {
-            let ((etcd_answers, quorum), report) = tokio::join!(peer.quorum(), peer.volume());
-            (PeerView { name: peer.member.name, etcd_answers, report }, quorum)
-        });
-
+        let queries = self.spawn(self.desired.others_and_surplus(), Peer::view_and_quorum);
         let (mut peers, quorums): (Vec<_>, Vec<_>) = queries.join_all().await.into_iter().unzip();
         peers.sort_by(|a, b| a.name.cmp(&b.name));
         LiveView { quorum: quorums.into_iter().flatten().next(), peers }
@@ -92,20 +88,7 @@ impl Peers {
     /// The peers' part of a diagnosis. It comes from their supervisors, so that trouble here adds no load
     /// to their etcd. Only a leader reports the number of voters, so `known_voters` applies without one.
     pub(crate) async fn diagnosis(&self, known_voters: usize) -> Diagnosis {
-        let query = async |peer: Peer| {
-            // Without a supervisor to ask, etcd itself is queried. This query does not reveal the leader.
-            if peer.member.health_url.is_none() {
-                let quorum = peer.connect().await?.quorum(PROBE_INTERVAL).await.ok()?;
-                return Some(ServingPeer { voters: Some(quorum.voters()), leads: false });
-            }
-
-            // A slow peer whose read is late counts as serving here, unlike for a shutdown. Otherwise a
-            // hung member with slow peers would never be killed.
-            let signals = peer.document().await.filter(StatusDocument::is_serving)?.signals;
-            Some(ServingPeer { voters: signals.voters, leads: signals.leader == Some(true) })
-        };
-
-        let serving = self.query(self.desired.others(), query).await;
+        let serving = self.query(self.desired.others(), Peer::for_diagnosis).await;
         Diagnosis {
             peers_serving: serving.len(),
             voters: serving.iter().filter_map(|peer| peer.voters).max().unwrap_or(known_voters),
@@ -153,16 +136,7 @@ impl Peers {
 
     /// The peers as the shutdown planner sees them.
     pub(crate) async fn states(&self) -> Vec<PeerState> {
-        let query = async |peer: Peer| {
-            if peer.member.health_url.is_some() {
-                let document = peer.document().await;
-                return peer_state(peer.member.name, document.as_ref());
-            }
-            let serves = peer.serving_client().await.is_some();
-            let intent = if serves { PeerIntent::Stays } else { PeerIntent::Unknown };
-            PeerState { name: peer.member.name, serves, intent }
-        };
-        self.spawn(self.desired.others(), query).join_all().await
+        self.spawn(self.desired.others(), Peer::for_shutdown).join_all().await
     }
 
     /// The status of each etcd that responds.
@@ -205,24 +179,7 @@ impl Peers {
 
     /// The peers as the recovery planner sees them.
     pub(crate) async fn for_recovery(&self) -> Vec<OtherMember> {
-        let query = async |peer: Peer| {
-            let etcd = async {
-                let client = peer.connect().await?;
-                Some(tokio::join!(client.status(REQUEST_TIMEOUT), client.read_linearizable(REQUEST_TIMEOUT)))
-            };
-            let (etcd, report) = tokio::join!(etcd, peer.volume());
-
-            let (status, serves) = etcd.map_or((None, false), |(status, read)| (status.ok(), read.is_ok()));
-            OtherMember {
-                etcd_answers: status.is_some() || serves,
-                serves,
-                position: status.map(|status| status.position()),
-                report,
-                name: peer.member.name,
-            }
-        };
-
-        let mut others = self.spawn(self.desired.others(), query).join_all().await;
+        let mut others = self.spawn(self.desired.others(), Peer::for_recovery).join_all().await;
         others.sort_by(|a, b| a.name.cmp(&b.name));
         others
     }
@@ -256,6 +213,18 @@ struct ServingPeer {
     leads: bool,
 }
 
+/// How a peer's etcd responds to a request for its member list.
+struct QuorumResponse {
+    /// Whether it responds at all.
+    etcd_answers: bool,
+    /// Its member list, if it has a quorum.
+    quorum: Option<Quorum>,
+}
+
+impl QuorumResponse {
+    const NONE: Self = Self { etcd_answers: false, quorum: None };
+}
+
 /// One member to query. It owns its clients, so that a query can run as a task.
 struct Peer {
     member: KnownMember,
@@ -264,6 +233,56 @@ struct Peer {
 }
 
 impl Peer {
+    /// The peer as the startup planner sees it, and its member list if it has a quorum.
+    async fn view_and_quorum(self) -> (PeerView, Option<Quorum>) {
+        let (response, report) = tokio::join!(self.ask_for_quorum(), self.volume());
+        let QuorumResponse { etcd_answers, quorum } = response;
+        (PeerView { name: self.member.name, etcd_answers, report }, quorum)
+    }
+
+    /// Returns `None` unless the peer serves.
+    async fn for_diagnosis(self) -> Option<ServingPeer> {
+        // Without a supervisor to ask, etcd itself is queried. This query does not reveal the leader.
+        if self.member.health_url.is_none() {
+            let quorum = self.connect().await?.quorum(PROBE_INTERVAL).await.ok()?;
+            return Some(ServingPeer { voters: Some(quorum.voters()), leads: false });
+        }
+
+        // A slow peer whose read is late counts as serving here, unlike for a shutdown. Otherwise a
+        // hung member with slow peers would never be killed.
+        let signals = self.document().await.filter(StatusDocument::is_serving)?.signals;
+        Some(ServingPeer { voters: signals.voters, leads: signals.leader == Some(true) })
+    }
+
+    async fn for_shutdown(self) -> PeerState {
+        if self.member.health_url.is_some() {
+            let document = self.document().await;
+            return peer_state(self.member.name, document.as_ref());
+        }
+
+        let serves = self.serving_client().await.is_some();
+        let intent = if serves { PeerIntent::Stays } else { PeerIntent::Unknown };
+        PeerState { name: self.member.name, serves, intent }
+    }
+
+    async fn for_recovery(self) -> OtherMember {
+        let ask_etcd = async {
+            let client = self.connect().await?;
+            Some(tokio::join!(client.status(REQUEST_TIMEOUT), client.read_linearizable(REQUEST_TIMEOUT)))
+        };
+        let (responses, report) = tokio::join!(ask_etcd, self.volume());
+
+        let serves = responses.as_ref().is_some_and(|(_status, read)| read.is_ok());
+        let status = responses.and_then(|(status, _read)| status.ok());
+        OtherMember {
+            etcd_answers: status.is_some() || serves,
+            serves,
+            position: status.map(|status| status.position()),
+            report,
+            name: self.member.name,
+        }
+    }
+
     async fn is_listening(&self) -> bool {
         let Some(address) = authority(&self.member.client_url) else { return false };
         matches!(tokio::time::timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
@@ -285,16 +304,15 @@ impl Peer {
         client.read_linearizable(REQUEST_TIMEOUT).await.ok().map(|_| client)
     }
 
-    /// Returns whether the peer's etcd responds at all, and its member list if it has a quorum.
-    async fn quorum(&self) -> (bool, Option<Quorum>) {
-        let Some(client) = self.connect().await else { return (false, None) };
+    async fn ask_for_quorum(&self) -> QuorumResponse {
+        let Some(client) = self.connect().await else { return QuorumResponse::NONE };
         match tokio::join!(client.status(REQUEST_TIMEOUT), client.quorum(REQUEST_TIMEOUT)) {
             // A denial is a response too.
             (Err(_), Err(error)) if !error.is_denied() => {
                 tracing::debug!(peer = self.member.name, %error, "peer did not respond");
-                (false, None)
+                QuorumResponse::NONE
             }
-            (_, quorum) => (true, quorum.ok()),
+            (_, quorum) => QuorumResponse { etcd_answers: true, quorum: quorum.ok() },
         }
     }
 

@@ -21,7 +21,6 @@ const HUNG_FLUSH_DURING_COPY: Duration = Duration::from_secs(30);
 
 /// Runs as long as the supervisor, because a hung disk can also keep etcd from starting again.
 pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>>>) {
-    let is_defragmenting = || child.borrow().is_defragmenting();
     let mut disk = DiskMonitor::default();
     loop {
         tokio::select! {
@@ -31,23 +30,18 @@ pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>
 
         let mut flush = pin!(member.volume.blocking(VolumeFiles::time_flush));
         let started = Instant::now();
-        let is_excused = async || {
-            started.elapsed() < HUNG_FLUSH_DURING_COPY
-                && (is_defragmenting() || is_copying_database(&member).await)
-        };
-        let took = loop {
-            match timeout(HUNG_FLUSH, &mut flush).await {
-                Ok(result) => break result,
-                Err(_elapsed) if Box::pin(is_excused()).await => {}
-                Err(_elapsed) => {
-                    disk.record_hang();
-                    publish(&member, disk);
-                }
+        let flushed = loop {
+            if let Ok(result) = timeout(HUNG_FLUSH, &mut flush).await {
+                break result;
+            }
+            if !Box::pin(copy_excuses_hang(&member, &child, started)).await {
+                disk.record_hang();
+                publish(&member, disk);
             }
         };
 
         // Other checks report a volume that is full, deleted or broken. It must not look fast.
-        let Ok(took) = took else {
+        let Ok(took) = flushed else {
             member.peer_status.update(|status| status.flush_milliseconds = None);
             continue;
         };
@@ -61,6 +55,15 @@ pub(crate) async fn monitor_disk(member: Rc<Member>, child: Rc<RefCell<Rc<Child>
         disk.record_flush(took, member.started.elapsed());
         publish(&member, disk);
     }
+}
+
+/// Whether a copy of a database explains why the flush that began at `started` is still running.
+async fn copy_excuses_hang(member: &Member, child: &RefCell<Rc<Child>>, started: Instant) -> bool {
+    if started.elapsed() >= HUNG_FLUSH_DURING_COPY {
+        return false;
+    }
+    let is_defragmenting = child.borrow().is_defragmenting();
+    is_defragmenting || is_copying_database(member).await
 }
 
 /// Whether this member, or a peer that may share its disk, is copying its database.

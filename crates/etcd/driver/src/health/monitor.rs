@@ -34,7 +34,7 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>, restarts: Rest
         last_diagnosis: None,
     };
     loop {
-        monitor.check_volume().await;
+        monitor.observe_volume().await;
         monitor.diagnose().await;
 
         let interval = if child.has_served() { INTERVAL } else { FAST_INTERVAL };
@@ -50,6 +50,18 @@ struct Monitor<'a> {
     /// The check that is still running. It can outlast a round.
     volume_check: Option<VolumeCheck>,
     last_diagnosis: Option<Instant>,
+}
+
+/// How the join of this member stands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum JoinState {
+    /// etcd is alive and still a learner.
+    ReceivingData,
+    /// The leader removed this learner because it stalled. etcd learns of its removal when it
+    /// connects to a peer, but a learner without the leader's data knows no peers.
+    Removed,
+    /// The member has served, votes or does not respond, or its role is unknown.
+    Other,
 }
 
 /// A check of the volume, which takes as long as the disk hangs.
@@ -84,8 +96,9 @@ impl VolumeState {
 }
 
 impl Monitor<'_> {
-    /// Detects a deleted data directory. etcd does not notice, and runs on its open files.
-    async fn check_volume(&mut self) {
+    /// Reads the volume and publishes its state. That reveals a deleted data directory, which etcd
+    /// does not notice, because it runs on its open files.
+    async fn observe_volume(&mut self) {
         let Self { member, child, .. } = *self;
         let check = self.volume_check.get_or_insert_with(|| {
             let volume = member.volume.clone();
@@ -147,16 +160,16 @@ impl Monitor<'_> {
         let is_busy = pid.is_some_and(base_process::is_runnable);
         let needs_metrics = child.health().needs_metrics(is_busy, child.now());
         let voters = count_voters(&child.members.borrow()).max(member.desired.known().len());
-        let (peers, reports_defragmentation, receiving_data, peer_is_replaced_first) = tokio::join!(
+        let (peers, reports_defragmentation, join, peer_is_replaced_first) = tokio::join!(
             member.peers.diagnosis(voters),
             async { if needs_metrics { Some(member.etcd.is_defragmenting().await) } else { None } },
-            Box::pin(self.is_receiving_data()),
+            self.supervise_join(),
             self.peer_is_replaced_first()
         );
         child.observe(Observation::Diagnosis(Diagnosis {
             peer_is_replaced_first,
             reports_defragmentation,
-            receiving_data,
+            receiving_data: join == JoinState::ReceivingData,
             cpu_time: pid.and_then(base_process::cpu_time),
             ..peers
         }));
@@ -181,15 +194,27 @@ impl Monitor<'_> {
         });
     }
 
-    /// Whether etcd is alive and still a learner. Requests a restart if the cluster has removed it.
+    /// Returns the state of the join, and requests a restart if the cluster has removed this member.
+    async fn supervise_join(&self) -> JoinState {
+        let state = Box::pin(self.join_state()).await;
+        if state == JoinState::Removed {
+            self.child.removed.set(true);
+            self.restarts.request("the cluster has removed this member, which must join again");
+            // Other members are waiting for the lock.
+            drop(self.member.rejoin_lock.take());
+        }
+        state
+    }
+
+    /// Asks etcd and the peers how this member's join stands.
     ///
     /// etcd responds on its peer port from the start. It responds to clients only
     /// once it has all of the leader's data, which can take longer than any other start. The role
     /// is read from the peers, because etcd's own list shows it as a voter until then.
-    async fn is_receiving_data(&self) -> bool {
+    async fn join_state(&self) -> JoinState {
         let member = self.member;
         if self.child.has_served() {
-            return false;
+            return JoinState::Other;
         }
 
         let peers_quorum = async { member.peers.serving_client().await?.quorum(REQUEST_TIMEOUT).await.ok() };
@@ -197,18 +222,12 @@ impl Monitor<'_> {
         let is_alive = stored_list.is_some();
 
         // Without a quorum, the member's role is unknown.
-        let Some(quorum) = quorum else { return false };
+        let Some(quorum) = quorum else { return JoinState::Other };
         let Some(me) = quorum.members.iter().find(|listed| member.desired.me().is(listed)) else {
-            // The leader removed this learner because it stalled. etcd learns of its removal when it
-            // connects to a peer, but a learner without the leader's data knows no peers.
-            self.child.removed.set(true);
-            self.restarts.request("the cluster has removed this member, which must join again");
-            // Other members are waiting for the lock.
-            drop(member.rejoin_lock.take());
-            return false;
+            return JoinState::Removed;
         };
 
-        is_alive && me.learner
+        if is_alive && me.learner { JoinState::ReceivingData } else { JoinState::Other }
     }
 
     /// Returns instructions if the StatefulSet has too few replicas for a quorum. Returns `None` if
@@ -219,8 +238,8 @@ impl Monitor<'_> {
         let listed = self.member.etcd.stored_member_list().await?;
         let shortage = || too_few_replicas(&set.describe(), &desired.known(), &listed);
 
-        // Returns early without a shortage, which spares a request to the management cluster.
-        shortage()?;
+        // Without a shortage, the request to the management cluster is spared.
+        let _suspected = shortage()?;
         // The operator may have scaled up since etcd was started.
         desired.refresh().await;
         shortage()

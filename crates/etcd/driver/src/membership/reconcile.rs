@@ -72,6 +72,10 @@ pub(crate) async fn reconcile(member: Rc<Member>, child: Rc<Child>) {
         // Wakes the rollout task, which acts on the status that this round has stored.
         child.observed.notify_waiters();
 
+        // The settle time begins only after the first check of the record.
+        if reconciler.record_checked.is_none() {
+            reconciler.last_change = Instant::now();
+        }
         let interval = reconciler.interval();
         // Only a single member may poll less often to save power. Peers would act on a stale status.
         let is_alone = child.leads() && child.members.borrow().len() == 1;
@@ -98,11 +102,9 @@ struct Reconciler<'a> {
 }
 
 impl Reconciler<'_> {
-    /// Returns the time until the next round. The settle time begins only after the first check of
-    /// the record.
-    fn interval(&mut self) -> Duration {
+    /// Returns the time until the next round.
+    fn interval(&self) -> Duration {
         if self.record_checked.is_none() {
-            self.last_change = Instant::now();
             return FAST_INTERVAL;
         }
         if self.last_change.elapsed() < SETTLE_TIME { INTERVAL } else { IDLE_INTERVAL }
@@ -209,9 +211,11 @@ impl Reconciler<'_> {
     /// Stores the cluster version after an upgrade or a downgrade.
     async fn store_cluster_version(&mut self, status: &MemberStatus) {
         let Some(version) = cluster_version(status) else { return };
-        if self.stored_version.replace(version) == Some(version) {
+        if self.stored_version == Some(version) {
             return;
         }
+
+        self.stored_version = Some(version);
         self.member.status.detail("clusterVersion", &version.series());
         if let Err(error) =
             self.member.volume.blocking(move |volume| volume.write_cluster_version(version)).await
@@ -264,21 +268,10 @@ impl Reconciler<'_> {
 
         let entry = MemberEntry { volume_id, started: true };
         let cluster = status.cluster.to_string();
-        let mark_started = |record: &mut ClusterRecord| {
-            if !record.abandoned.contains(&cluster) {
-                record.members.insert(member.name.clone(), entry.clone());
-                record.cluster_id = Some(cluster.clone());
-            }
-        };
-        let is_current = |stored: &ClusterRecord| {
-            let mut marked = stored.clone();
-            mark_started(&mut marked);
-            marked == *stored
-        };
-
+        let started = StartedMember { name: &member.name, entry: &entry, cluster: &cluster };
         let record = match stored {
-            Some(record) if is_current(&record) => record,
-            _ => member.record.change(mark_started).await?,
+            Some(record) if started.is_recorded_in(&record) => record,
+            _ => member.record.change(|record| started.write_to(record)).await?,
         };
 
         if record.abandoned.contains(&cluster) {
@@ -387,6 +380,30 @@ impl Reconciler<'_> {
                 view.foreign_learners.insert(listed.id);
             }
         }
+    }
+}
+
+/// What a member that serves adds to the cluster record.
+struct StartedMember<'a> {
+    name: &'a str,
+    entry: &'a MemberEntry,
+    cluster: &'a str,
+}
+
+impl StartedMember<'_> {
+    /// Adds the entry and the cluster ID, unless a recovery has abandoned that cluster.
+    fn write_to(&self, record: &mut ClusterRecord) {
+        if !record.abandoned.iter().any(|id| id == self.cluster) {
+            record.members.insert(self.name.to_owned(), self.entry.clone());
+            record.cluster_id = Some(self.cluster.to_owned());
+        }
+    }
+
+    /// Whether [`Self::write_to`] would change nothing.
+    fn is_recorded_in(&self, record: &ClusterRecord) -> bool {
+        let mut written = record.clone();
+        self.write_to(&mut written);
+        written == *record
     }
 }
 

@@ -55,6 +55,24 @@ pub(crate) async fn remove_surplus(
     }
 }
 
+/// An entry of etcd's member list that belongs to a Pod of the StatefulSet.
+struct SetMember<'a> {
+    entry: &'a ListedMember,
+    ordinal: u32,
+    known: KnownMember,
+}
+
+/// The entries of `listed` that belong to `set`, desired or not.
+fn members_in<'a>(set: &StatefulSetMembers, listed: &'a [ListedMember]) -> Vec<SetMember<'a>> {
+    let mut members = Vec::new();
+    for entry in listed {
+        if let Some((ordinal, known)) = set.resolve(entry) {
+            members.push(SetMember { entry, ordinal, known });
+        }
+    }
+    members
+}
+
 /// The members of `set` that are listed but not desired, highest ordinal first.
 async fn observe_surplus(
     member: &Member,
@@ -62,15 +80,12 @@ async fn observe_surplus(
     me: MemberId,
     listed: &[ListedMember],
 ) -> Result<Vec<SurplusMember>, ManagementError> {
-    let mut candidates: Vec<(u32, KnownMember, &ListedMember)> = listed
-        .iter()
-        .filter(|entry| !member.desired.contains(entry))
-        .filter_map(|entry| set.resolve(entry).map(|(ordinal, known)| (ordinal, known, entry)))
-        .collect();
-    candidates.sort_by_key(|(ordinal, ..)| Reverse(*ordinal));
+    let mut candidates = members_in(set, listed);
+    candidates.retain(|candidate| !member.desired.contains(candidate.entry));
+    candidates.sort_by_key(|candidate| Reverse(candidate.ordinal));
 
     let mut surplus = Vec::new();
-    for (_, known, entry) in candidates {
+    for SetMember { entry, known, .. } in candidates {
         let pod = find::<Pod>(&set.api, &known.name).await?;
         let runs = entry.id == me || member.peers.is_running(&known).await;
         let runs_elsewhere = pod.is_none() && !runs && Box::pin(member.peers.entry_answers(entry)).await;
@@ -111,14 +126,10 @@ async fn serving_voters(
     me: MemberId,
     listed: &[ListedMember],
 ) -> BTreeSet<MemberId> {
-    let mut others = Vec::new();
-    for entry in listed.iter().filter(|entry| !entry.learner && entry.id != me) {
-        if let Some((_ordinal, known)) = set.resolve(entry) {
-            others.push((entry.id, known));
-        }
-    }
+    let mut others = members_in(set, listed);
+    others.retain(|other| !other.entry.learner && other.entry.id != me);
 
-    let names = member.peers.serving_among(others.iter().map(|(_, known)| known.clone()).collect()).await;
-    let serving = others.into_iter().filter(|(_, known)| names.contains(&known.name)).map(|(id, _)| id);
+    let names = member.peers.serving_among(others.iter().map(|other| other.known.clone()).collect()).await;
+    let serving = others.iter().filter(|other| names.contains(&other.known.name)).map(|other| other.entry.id);
     serving.chain([me]).collect()
 }

@@ -53,6 +53,38 @@ pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progres
     Some(FinalHandover { transfer: transfer?, successor: successor? })
 }
 
+/// What is known about a delayed shutdown.
+#[derive(Clone, Copy)]
+struct Shutdown {
+    /// The origin of the planner's timeouts.
+    started: Instant,
+    /// Whether no member is desired any more, as in a pause or an uninstall.
+    all_are_stopping: bool,
+    /// Whether a scale-down excludes this member.
+    is_surplus: bool,
+}
+
+impl Shutdown {
+    /// Records a read of the desired members, and logs a new reason for the shutdown.
+    fn observe(&mut self, lookup: Lookup) {
+        match lookup {
+            Lookup::Excluded(reason) if !self.is_surplus => {
+                tracing::info!(reason, "this member is leaving the cluster permanently");
+                self.is_surplus = true;
+            }
+            Lookup::NoMembers(reason) if !self.all_are_stopping => {
+                tracing::info!(reason, "all members are stopping and none is expected back");
+                self.all_are_stopping = true;
+            }
+            Lookup::Included => {
+                self.all_are_stopping = false;
+                self.is_surplus = false;
+            }
+            Lookup::Excluded(_) | Lookup::NoMembers(_) | Lookup::Unknown(_) => {}
+        }
+    }
+}
+
 /// Waits until the cluster can do without this member. Returns its successor, if it needs and has one.
 async fn until_safe(
     member: &Member,
@@ -61,36 +93,27 @@ async fn until_safe(
     needs_successor: bool,
 ) -> Option<MemberId> {
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
-    let mut started = Instant::now();
-    let mut all_are_stopping = false;
-    let mut is_surplus = false;
-    let mut next_refresh = started;
+    let mut shutdown = Shutdown { started: Instant::now(), all_are_stopping: false, is_surplus: false };
+    let mut next_refresh = shutdown.started;
 
     loop {
         if Instant::now() >= next_refresh {
             next_refresh = Instant::now() + REFRESH_INTERVAL;
-            match member.desired.refresh().await {
-                Lookup::Excluded(reason) if !is_surplus => {
-                    tracing::info!(reason, "this member is leaving the cluster permanently");
-                    is_surplus = true;
-                }
-                Lookup::NoMembers(reason) if !all_are_stopping => {
-                    tracing::info!(reason, "all members are stopping and none is expected back");
-                    all_are_stopping = true;
-                    if let Some(set) = member.desired.set() {
-                        // In a pause, the components that use etcd stop first.
-                        Box::pin(PauseOrder::Etcd.wait(&set.api, &member.config, progress)).await;
-                        // The planner's timeouts do not include that wait.
-                        started = Instant::now();
-                    }
-                }
-                Lookup::Included => {
-                    all_are_stopping = false;
-                    is_surplus = false;
-                }
-                Lookup::Excluded(_) | Lookup::NoMembers(_) | Lookup::Unknown(_) => {}
+            let lookup = member.desired.refresh().await;
+
+            let all_were_stopping = shutdown.all_are_stopping;
+            shutdown.observe(lookup);
+            if shutdown.all_are_stopping
+                && !all_were_stopping
+                && let Some(set) = member.desired.set()
+            {
+                // In a pause, the components that use etcd stop first.
+                Box::pin(PauseOrder::Etcd.wait(&set.api, &member.config, progress)).await;
+                // The planner's timeouts do not include that wait.
+                shutdown.started = Instant::now();
             }
         }
+        let Shutdown { started, all_are_stopping, is_surplus } = shutdown;
         child.leaving.set(is_surplus && !all_are_stopping);
 
         // The successor is chosen first, because nothing may delay SIGTERM after the check of the quorum.

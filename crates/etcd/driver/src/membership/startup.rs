@@ -148,7 +148,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
 
     if step == Step::QueryPeers {
         observation.live = Some(member.peers.live_view().await);
-        observation.has_duplicate = Box::pin(has_duplicate(member, &observation)).await;
+        observation.has_duplicate = Box::pin(detect_duplicate(member, &observation)).await;
         step = next_step(&observation);
     }
 
@@ -165,7 +165,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
         return Ok(Outcome::AwaitRestore(detail));
     }
 
-    if let Some(wait) = Box::pin(check_preconditions(member, &step, &observation)).await? {
+    if let Some(wait) = Box::pin(make_room_or_wait(member, &step, &observation)).await? {
         return Ok(wait);
     }
 
@@ -176,9 +176,9 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     Box::pin(execute(member, step, &observation)).await
 }
 
-/// Returns a wait if `step` is a join that cannot succeed, or if it lacks disk space. Deletes
-/// quarantined data if that makes room. Before a wait, it releases the rejoin lock.
-async fn check_preconditions(
+/// Deletes quarantined data if `step` needs the room. Returns a wait if space is still short, or if
+/// `step` is a join that cannot succeed. Before a wait, it releases the rejoin lock.
+async fn make_room_or_wait(
     member: &Member,
     step: &Step,
     observation: &Observation,
@@ -207,7 +207,8 @@ async fn check_preconditions(
     if !needs_disk_space(step, observation.volume.data, observation.crashes.count > 0) {
         return Ok(None);
     }
-    let shortage = member.volume.blocking(move |volume| volume.shortage_after_reclaiming(copy_bytes)).await?;
+    let shortage =
+        member.volume.blocking(move |volume| volume.reclaim_and_report_shortage(copy_bytes)).await?;
     let Some(detail) = shortage else { return Ok(None) };
 
     if observation.rejoin_lock.is_some() {
@@ -258,14 +259,14 @@ fn check_quota(member: &Member, database: u64) -> Option<Outcome> {
         return None;
     }
 
-    let quota = quota / MIB;
-    let database = database.div_ceil(MIB);
+    let quota_mib = quota / MIB;
+    let database_mib = database.div_ceil(MIB);
     let message = format!(
-        "etcd.quota is {quota}Mi, but the existing database has {database}Mi, so this member would stop \
-         all writes"
+        "etcd.quota is {quota_mib}Mi, but the existing database has {database_mib}Mi, so this member \
+         would stop all writes"
     );
     let remedy = format!(
-        "set etcd.quota above {database}Mi, and to at least the other members' quota, which is 2Gi by \
+        "set etcd.quota above {database_mib}Mi, and to at least the other members' quota, which is 2Gi by \
          etcd's default; then delete this Pod"
     );
     Some(Outcome::Blocked {
@@ -290,7 +291,7 @@ async fn refresh_members(member: &Member) -> Result<Option<Outcome>, StepError> 
             if !has_data {
                 // Surplus members may hold the only copy of the data. This adds them to the peers
                 // that are queried before a bootstrap or a rejoin.
-                desired.find_surplus().await.map_err(StepError::Management)?;
+                desired.refresh_surplus().await.map_err(StepError::Management)?;
             }
             return Ok(None);
         }
@@ -346,8 +347,9 @@ async fn observe(member: &Member) -> Result<Observation, StepError> {
     })
 }
 
-/// Checks whether another process runs as this member (`docs/design/etcd.md#duplicates`).
-async fn has_duplicate(member: &Member, observation: &Observation) -> bool {
+/// Finds out whether another process runs as this member, and remembers the result for the next
+/// iteration (`docs/design/etcd.md#duplicates`).
+async fn detect_duplicate(member: &Member, observation: &Observation) -> bool {
     // A duplicate does harm by replacing the original's entry in the member list. Only a member that
     // has no data and finds a quorum would do that.
     let has_quorum = observation.live.as_ref().is_some_and(|live| live.quorum.is_some());
@@ -539,8 +541,13 @@ struct Waiter<'a> {
     progress: &'a dyn Progress,
     backoff: Backoff,
     log: WaitLog,
-    /// What the last report waited for, and its detail.
-    reported: Option<(String, String)>,
+    reported: Option<WaitReason>,
+}
+
+#[derive(PartialEq, Eq)]
+struct WaitReason {
+    waiting_for: String,
+    detail: String,
 }
 
 impl<'a> Waiter<'a> {
@@ -551,9 +558,9 @@ impl<'a> Waiter<'a> {
 
     async fn wait(&mut self, waiting_for: String, detail: String) {
         self.log.not_yet(&waiting_for, &detail);
-        let reason = (waiting_for, detail);
+        let reason = WaitReason { waiting_for, detail };
         if self.reported.as_ref() != Some(&reason) {
-            self.progress.waiting(&reason.0, Some(&reason.1));
+            self.progress.waiting(&reason.waiting_for, Some(&reason.detail));
             self.reported = Some(reason);
         }
         tokio::time::sleep(self.backoff.next_delay()).await;

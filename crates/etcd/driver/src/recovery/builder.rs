@@ -194,11 +194,14 @@ impl<'a> Builder<'a> {
             Source::Snapshot => {
                 timed("check the content", &mut check_objects).await?;
                 Box::pin(check_import(self.member, self.recovery, &keys, client)).await?;
-                Box::pin(self.check_size(quota)).await?;
+                Box::pin(self.fit_into_quota(quota)).await?;
             }
             // The command has checked every object while it decrypted them. The API still serves, so a
             // defragmentation now saves an interruption later.
-            Source::InPlace => Box::pin(self.check_size(quota / 4 * 3)).await?,
+            Source::InPlace => {
+                let defragment_above = quota / 4 * 3;
+                Box::pin(self.fit_into_quota(defragment_above)).await?;
+            }
         }
 
         // A survivor's own data can also be from before a revocation.
@@ -214,9 +217,9 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    /// Checks the quota. A file with more than `defragment_above` bytes is defragmented first, because it
-    /// also holds the values that the log and the new encryption have replaced.
-    async fn check_size(&self, defragment_above: u64) -> Result<(), BuildError> {
+    /// Compacts and defragments a file with more than `defragment_above` bytes, because it also holds
+    /// the values that the log and the new encryption have replaced. Then checks the quota.
+    async fn fit_into_quota(&self, defragment_above: u64) -> Result<(), BuildError> {
         let client = self.client();
         let quota = self.member.quota.get();
         let mut status = client.status(REQUEST_TIMEOUT).await?;
@@ -239,11 +242,16 @@ impl<'a> Builder<'a> {
             status = client.status(REQUEST_TIMEOUT).await?;
         }
 
-        // With nothing else filled in, `check` compares only the size with the quota.
-        let mut inventory = Inventory::default();
-        inventory.database_bytes = status.database_bytes;
-        Ok(check(&inventory, &Expected { quota: Some(quota), ..Expected::default() })?)
+        Ok(check_quota(status.database_bytes, quota)?)
     }
+}
+
+/// Objects to a database that is too large for `quota`.
+fn check_quota(database_bytes: u64, quota: u64) -> Result<(), Objections> {
+    // With nothing else filled in, `check` compares only the size with the quota.
+    let mut inventory = Inventory::default();
+    inventory.database_bytes = database_bytes;
+    check(&inventory, &Expected { quota: Some(quota), ..Expected::default() })
 }
 
 /// Logs the result of a check. The member's own data may be the only copy, so it is never rejected.

@@ -32,7 +32,8 @@ pub(super) async fn update_credentials(
         while let Some(page) = Box::pin(pages.next()).await? {
             let mut deletions = Vec::new();
             for object in page {
-                if !update.keeps(&object.key, object.value.as_deref().unwrap_or_default()) {
+                update.observe(&object.key, object.value.as_deref().unwrap_or_default());
+                if !update.keeps(&object.key) {
                     deletions.push(Change { key: object.key, value: None, ttl: None });
                 }
             }

@@ -15,8 +15,8 @@ use base_telemetry::error_chain;
 use etcd_api::in_place::{CHUNK_BYTES, COMMIT_TIMEOUT, MemberState, Request, Transfer};
 use etcd_api::staging::Change;
 use etcd_api::{ChangeReader, EtcdError, MemberClient};
-use etcd_planner::Data;
 use etcd_planner::recovery::Phase;
+use etcd_planner::{Data, Volume};
 use supervisor_runtime::channel::{self, Channel, ChannelError};
 use tokio::net::UnixListener;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -104,11 +104,11 @@ struct Session<'a> {
 
 impl Session<'_> {
     /// Serves one restore: reports the state, receives the snapshot, builds the new data, and
-    /// commits. An empty response tells the command that its last request has succeeded.
+    /// commits.
     async fn run(&self, channel: &mut Channel) -> Result<(), SessionError> {
         let member = self.member;
         let record = member.record.read().await?;
-        let state = timeout(SWITCH_TIMEOUT, self.state(record.as_ref()))
+        let state = timeout(SWITCH_TIMEOUT, self.wait_for_state(record.as_ref()))
             .await
             .map_err(|_| SessionError::Unfinished)??;
         channel.send(&state, &[]).await?;
@@ -138,11 +138,11 @@ impl Session<'_> {
             bump_revision: DEFAULT_BUMP_REVISION,
         };
         let builder = Box::pin(Builder::start(member, self.recovery, input)).await?;
-        channel.send((), &[]).await?;
+        acknowledge(channel).await?;
 
         Box::pin(self.serve_data(channel, builder.client(), current, may_reclaim)).await?;
         let first_revision = Box::pin(builder.finish()).await?;
-        channel.send((), &[]).await?;
+        acknowledge(channel).await?;
 
         let (Request::Commit { id, may_serve }, _) = channel.receive().await? else { return unexpected() };
         let deadline = Instant::now() + COMMIT_TIMEOUT;
@@ -160,32 +160,32 @@ impl Session<'_> {
             first_revision,
         };
         Box::pin(self.commit(checkpoint, deadline)).await?;
-        Ok(channel.send((), &[]).await?)
+        Ok(acknowledge(channel).await?)
     }
 
     /// Describes this member for the command, once it knows its peers and has caught up with
     /// `record`.
-    async fn state(&self, record: Option<&ClusterRecord>) -> Result<MemberState, SessionError> {
+    async fn wait_for_state(&self, record: Option<&ClusterRecord>) -> Result<MemberState, SessionError> {
         let member = self.member;
         while member.desired.known().is_empty() {
             sleep(POLL_INTERVAL).await;
         }
 
-        let has_data = self.follow_record(record).await?;
+        let data = self.catch_up_with(record).await?;
         let child = self.child.borrow();
         Ok(MemberState {
             members: member.desired.known().len().max(count_voters(&child.members.borrow())),
             version: member.version.get().map(supervisor_flags::Release::series),
             serves: child.serves(),
-            has_data,
+            has_data: data == Data::Present,
             recovery: record.and_then(|record| record.recovery.clone()),
         })
     }
 
     /// Waits until this member has given up the data of any cluster that `record` has abandoned, and no
     /// recovery runs. On its own, the member would notice a changed record only after a minute.
-    /// Returns whether the member has data.
-    async fn follow_record(&self, record: Option<&ClusterRecord>) -> Result<bool, SessionError> {
+    /// Returns the state of its data directory afterward.
+    async fn catch_up_with(&self, record: Option<&ClusterRecord>) -> Result<Data, SessionError> {
         let files = &self.member.volume;
         loop {
             // Take the process before reading the volume. In the other order, a process that has just
@@ -193,18 +193,13 @@ impl Session<'_> {
             let running = self.running_child();
             let is_recovering = files.blocking(VolumeFiles::recovery_checkpoint).await?.is_some();
             let volume = files.blocking(VolumeFiles::read).await?;
-            let has_data = volume.data == Data::Present;
-            let has_abandoned_data = has_data
-                && record.zip(volume.identity.as_ref()).is_some_and(|(record, identity)| {
-                    record.abandoned.contains(&identity.cluster.to_string())
-                });
 
-            if has_abandoned_data {
+            if record.is_some_and(|record| has_abandoned_data(&volume, record)) {
                 if let Some(child) = running {
                     child.abandon();
                 }
             } else if !is_recovering {
-                return Ok(has_data);
+                return Ok(volume.data);
             }
 
             sleep(POLL_INTERVAL).await;
@@ -248,7 +243,8 @@ impl Session<'_> {
 
         volume.blocking(|volume| Ok(base_fs::create_private_directory(&volume.restore_directory())?)).await?;
         loop {
-            channel.send((), &[]).await?;
+            // This responds to `Begin` at first, and then to each chunk.
+            acknowledge(channel).await?;
             let (Request::Snapshot, data) = channel.receive().await? else { return unexpected() };
             // Empty data ends the snapshot. The rest of the needed space must still be free.
             if data.is_empty() {
@@ -285,7 +281,7 @@ impl Session<'_> {
             match channel.receive().await? {
                 (Request::Apply, data) => {
                     self.apply(restored, &data, may_reclaim).await?;
-                    channel.send((), &[]).await?;
+                    acknowledge(channel).await?;
                 }
                 (Request::ReadCurrent, _) => {
                     current_objects.as_mut().ok_or(SessionError::Changed)?.send_next(channel).await?;
@@ -354,6 +350,18 @@ impl Session<'_> {
     }
 }
 
+/// Whether `volume` has the data of a cluster that `record` has abandoned.
+fn has_abandoned_data(volume: &Volume, record: &ClusterRecord) -> bool {
+    let Some(identity) = &volume.identity else { return false };
+    volume.data == Data::Present && record.abandoned.contains(&identity.cluster.to_string())
+}
+
+/// Tells the command that its last request has succeeded.
+async fn acknowledge(channel: &mut Channel) -> Result<(), ChannelError> {
+    channel.send((), &[]).await
+}
+
+/// Fails because of a request that does not belong at this point of the session.
 fn unexpected() -> Result<(), SessionError> {
     Err(ChannelError::Unexpected.into())
 }

@@ -69,7 +69,7 @@ struct Monitor<'a> {
     started: Instant,
     /// When etcd was last seen loading its database, which it does before the replay.
     replay_started: Instant,
-    /// etcd's CPU time in the previous round.
+    /// etcd's CPU time when it was last observed.
     cpu_time: Option<Duration>,
     /// Whether the last response on the volume was read to initialize `installed`.
     response_read: bool,
@@ -89,6 +89,13 @@ struct DatabaseChange {
     noticed: Instant,
 }
 
+/// Whether etcd has applied its whole log to its database.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replay {
+    Incomplete,
+    Complete,
+}
+
 impl Monitor<'_> {
     /// Whether there is nothing to do until another task finds a request or an abandoned cluster.
     fn is_idle(&self) -> bool {
@@ -99,10 +106,10 @@ impl Monitor<'_> {
     async fn round(&mut self) -> Result<(), StepError> {
         let _exclusive = self.recovery.steps.lock().await;
         self.report_completion().await?;
-        self.check_abandoned().await;
+        self.mark_if_abandoned().await;
 
         if !self.child.abandoned.get() {
-            if !self.has_replayed().await? {
+            if self.observe_replay().await? == Replay::Incomplete {
                 return Ok(());
             }
             Box::pin(handle_request(self.member, &self.recovery.etcdutl)).await?;
@@ -146,50 +153,57 @@ impl Monitor<'_> {
         Ok(())
     }
 
-    /// Whether etcd has applied its whole log to its database.
-    async fn has_replayed(&mut self) -> Result<bool, StepError> {
+    /// Observes etcd and its database file, and estimates from that whether the replay is over.
+    async fn observe_replay(&mut self) -> Result<Replay, StepError> {
         // An etcd that responds to clients is past its replay.
         if self.child.member_id().is_some() {
-            return Ok(true);
+            return Ok(Replay::Complete);
         }
 
-        if self.is_loading().await {
+        let previous_cpu_time = self.cpu_time;
+        self.cpu_time = self.member.status.document().pid.and_then(base_process::cpu_time);
+        if self.is_loading(previous_cpu_time).await {
             self.replay_started = Instant::now();
             self.database_change = None;
-            return Ok(false);
+            return Ok(Replay::Incomplete);
         }
 
         if self.replay_started.elapsed() >= STARTUP_TIMEOUT {
-            return Ok(true);
+            return Ok(Replay::Complete);
         }
 
-        let Some(modified) = self.member.volume.blocking(|volume| Ok(volume.database_written())).await?
-        else {
-            return Ok(self.replay_started.elapsed() >= NO_DATABASE_TIMEOUT);
+        let modified = self.member.volume.blocking(|volume| Ok(volume.database_written())).await?;
+        let is_complete = if let Some(modified) = modified {
+            self.record_modification(modified);
+            self.is_database_idle() && self.replay_started.elapsed() >= MIN_REPLAY_TIME
+        } else {
+            self.replay_started.elapsed() >= NO_DATABASE_TIMEOUT
         };
-        if self.database_change.is_none_or(|change| change.modified != modified) {
-            self.database_change = Some(DatabaseChange { modified, noticed: Instant::now() });
-        }
-
-        let idle = self.database_change.is_some_and(|change| change.noticed.elapsed() >= REPLAY_IDLE);
-        Ok(idle && self.replay_started.elapsed() >= MIN_REPLAY_TIME)
+        Ok(if is_complete { Replay::Complete } else { Replay::Incomplete })
     }
 
     /// Whether etcd is still reading a large database. The file does not change meanwhile, although
     /// the replay has not begun. etcd serves its peer port only afterwards.
-    async fn is_loading(&mut self) -> bool {
-        let cpu_time = self.member.status.document().pid.and_then(base_process::cpu_time);
-        let has_used_cpu = cpu_time != self.cpu_time;
-        self.cpu_time = cpu_time;
-
+    async fn is_loading(&self, previous_cpu_time: Option<Duration>) -> bool {
+        let has_used_cpu = self.cpu_time != previous_cpu_time;
         has_used_cpu
             && self.started.elapsed() < STARTUP_TIMEOUT
             && self.member.etcd.stored_member_list().await.is_none()
     }
 
+    fn record_modification(&mut self, modified: SystemTime) {
+        if self.database_change.is_none_or(|change| change.modified != modified) {
+            self.database_change = Some(DatabaseChange { modified, noticed: Instant::now() });
+        }
+    }
+
+    fn is_database_idle(&self) -> bool {
+        self.database_change.is_some_and(|change| change.noticed.elapsed() >= REPLAY_IDLE)
+    }
+
     /// Marks the cluster as abandoned if the record says so. A failed read is repeated in a later round.
     /// This is skipped while the member serves, because the membership task then reads the record.
-    async fn check_abandoned(&mut self) {
+    async fn mark_if_abandoned(&mut self) {
         let member = self.member;
         if self.child.serves() || self.record_read.elapsed() < member.record.poll_interval() {
             return;

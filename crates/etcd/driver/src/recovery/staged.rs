@@ -37,22 +37,17 @@ pub(crate) async fn restore_staged(
         known.iter().map(|it| it.name.clone()).filter(|name| *name != member.name).collect();
 
     if !volume.blocking(|volume| Ok(volume.staging().snapshot().exists())).await? {
-        let lost: Vec<String> = others.iter().map(|name| format!(" --lost {name}")).collect();
-        return Ok(Some(format!(
-            "this control plane is set to be restored, so it does not start empty. If a backup is \
-             configured, the first member restores it. To restore a snapshot file, run \
-             `etcd-supervisor recover --snapshot FILE{}`",
-            lost.concat()
-        )));
+        return Ok(Some(awaits_snapshot(&others)));
     }
 
     // After a failed attempt, its reason is reported until the next one is due.
     if let Some(response) = volume.blocking(VolumeFiles::recovery_response).await?
         && response.stage == Stage::Rejected
     {
-        let failed = recovery.restore_failed.get().unwrap_or_else(Instant::now);
-        if failed.elapsed() < RETRY_INTERVAL {
-            recovery.restore_failed.set(Some(failed));
+        if recovery.restore_failed.get().is_none() {
+            recovery.restore_failed.set(Some(Instant::now()));
+        }
+        if recovery.restore_failed.get().is_some_and(|noticed| noticed.elapsed() < RETRY_INTERVAL) {
             return Ok(Some(last_paragraph(&response.text)));
         }
         recovery.restore_failed.set(None);
@@ -68,16 +63,19 @@ pub(crate) async fn restore_staged(
         highest_revision: summary.map_or(0, |summary| summary.highest_revision),
     };
 
-    let submit = move |volume: &VolumeFiles| {
-        volume.remove_recovery_snapshots()?;
-        // An aborted recovery deletes its snapshot. With a hard link, the staged file survives for the
-        // next attempt.
-        let link = volume.recovery_snapshot(&request.nonce);
-        std::fs::hard_link(volume.staging().snapshot(), &link).map_err(io_error("create", &link))?;
-        volume.write_recovery_request(&request)
-    };
-    volume.blocking(submit).await?;
+    volume.blocking(move |volume| volume.submit_staged_request(&request)).await?;
     Ok(None)
+}
+
+/// Tells the operator how to provide a snapshot. `others` are the names of the other members.
+fn awaits_snapshot(others: &[String]) -> String {
+    let lost: Vec<String> = others.iter().map(|name| format!(" --lost {name}")).collect();
+    format!(
+        "this control plane is set to be restored, so it does not start empty. If a backup is \
+         configured, the first member restores it. To restore a snapshot file, run \
+         `etcd-supervisor recover --snapshot FILE{}`",
+        lost.concat()
+    )
 }
 
 /// Returns why the member must not bootstrap, although no restore is configured. Kubelets trust
@@ -124,6 +122,17 @@ impl VolumeFiles {
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Writes `request`, with the staged snapshot in the place of the `recover` command's copy.
+    fn submit_staged_request(&self, request: &Request) -> Result<(), VolumeError> {
+        self.remove_recovery_snapshots()?;
+
+        // An aborted recovery deletes its snapshot. With a hard link, the staged file survives for the
+        // next attempt.
+        let link = self.recovery_snapshot(&request.nonce);
+        std::fs::hard_link(self.staging().snapshot(), &link).map_err(io_error("create", &link))?;
+        self.write_recovery_request(request)
     }
 
     pub(super) fn remove_staging(&self) -> Result<(), VolumeError> {

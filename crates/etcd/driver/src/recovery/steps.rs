@@ -12,7 +12,7 @@ use super::state::Recovery;
 use super::view::{observe, record_state};
 use crate::error::StepError;
 use crate::member::{Member, initial_members, unix_time};
-use crate::record::{ClusterRecord, Creation};
+use crate::record::{ClusterRecord, Creation, InitialMember};
 use crate::volume::{CrashHistory, RECOVERED, VolumeFiles};
 
 /// The result of [`advance`].
@@ -37,7 +37,7 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
     let _activity = recovery.activity();
 
     // A validation queries every member, so it runs only when the planner asks for it.
-    let mut progress = progress(member, recovery, &checkpoint).await?;
+    let mut progress = observe_progress(member, recovery, &checkpoint).await?;
     let mut step = next_recovery_step(&progress);
     if step == RecoveryStep::Validate {
         progress.verdict = validate_again(member, recovery, &checkpoint.origin).await?;
@@ -130,7 +130,7 @@ async fn validate_again(member: &Member, recovery: &Recovery, origin: &Origin) -
 }
 
 /// Observes the record and the volume, from which the planner chooses the next step.
-async fn progress(
+async fn observe_progress(
     member: &Member,
     recovery: &Recovery,
     checkpoint: &Checkpoint,
@@ -173,23 +173,44 @@ pub(super) async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> R
         (only_me, Some((member.name.as_str(), volume.id.as_deref())))
     };
 
-    let switch = |record: &mut ClusterRecord| {
-        // If another recovery has changed the record in the meantime, that recovery wins.
-        if record.recovery == checkpoint.previous {
-            let nonce = checkpoint.nonce();
-            record.apply_recovery(nonce, &checkpoint.token, members.clone(), seed, old_cluster.clone());
-            // Keep the highest revision of all recoveries. `None` is lower than any revision.
-            record.first_revision = record.first_revision.max(checkpoint.first_revision);
-        }
-    };
+    let switch = Switch { checkpoint, members, seed, old_cluster };
 
     if member.record.read().await?.is_none() {
-        let mut record = ClusterRecord::for_bootstrap(members.clone());
-        switch(&mut record);
+        let mut record = ClusterRecord::for_bootstrap(switch.members.clone());
+        switch.apply(&mut record);
         return Ok(member.record.create(&record).await? == Creation::Created);
     }
-    let record = member.record.change(switch).await?;
+    let record = member.record.change(|record| switch.apply(record)).await?;
     Ok(record.recovery.as_deref() == Some(checkpoint.nonce()))
+}
+
+/// The change that a recovery makes to the cluster record.
+struct Switch<'a> {
+    checkpoint: &'a Checkpoint,
+    members: Vec<InitialMember>,
+    /// The name and the volume ID of the member that has the new data.
+    seed: Option<(&'a str, Option<&'a str>)>,
+    old_cluster: Option<String>,
+}
+
+impl Switch<'_> {
+    fn apply(&self, record: &mut ClusterRecord) {
+        let checkpoint = self.checkpoint;
+        // If another recovery has changed the record in the meantime, that recovery wins.
+        if record.recovery != checkpoint.previous {
+            return;
+        }
+
+        record.apply_recovery(
+            checkpoint.nonce(),
+            &checkpoint.token,
+            self.members.clone(),
+            self.seed,
+            self.old_cluster.clone(),
+        );
+        // Keep the highest revision of all recoveries. `None` is lower than any revision.
+        record.first_revision = record.first_revision.max(checkpoint.first_revision);
+    }
 }
 
 /// Ends a recovery that has not switched the cluster record, and deletes what it has created.

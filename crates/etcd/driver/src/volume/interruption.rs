@@ -43,8 +43,9 @@ impl VolumeFiles {
         self.write_json(FILE, &file)
     }
 
-    /// Whether a recorded interruption forbids defragmenting `used_bytes`. If not, it is forgotten.
-    pub(crate) fn check_interruption(&self, used_bytes: u64) -> Result<bool, VolumeError> {
+    /// Deletes the record of an interruption if it no longer forbids defragmenting `used_bytes`, and
+    /// otherwise updates its size. Returns whether a record remains.
+    pub(crate) fn update_interruption(&self, used_bytes: u64) -> Result<bool, VolumeError> {
         let Some(file) = self.json::<InterruptionFile>(FILE)? else { return Ok(false) };
         // The first size that etcd reports after the crash stands for the size at the crash.
         let interruption = Interruption {

@@ -58,22 +58,26 @@ impl VolumeFiles {
         Ok(())
     }
 
-    /// Deletes quarantined data until a database of `copy` bytes fits. Data from recoveries goes
+    /// Deletes quarantined data until a database of `database_bytes` fits. Data from recoveries goes
     /// last, and stays if it is the most recent entry.
-    pub(crate) fn reclaim_space(&self, copy: u64) -> Result<(), VolumeError> {
+    pub(crate) fn reclaim_space(&self, database_bytes: u64) -> Result<(), VolumeError> {
         let mut entries = self.quarantined()?;
         if entries.last().is_some_and(|last| is_from_recovery(last)) {
             entries.pop();
         }
-        self.delete_until_free(entries, copy.saturating_add(WORKING_BYTES))
+        self.delete_until_free(entries, database_bytes.saturating_add(WORKING_BYTES))
     }
 
-    /// Like [`Self::space_shortage`], but first deletes older quarantined data if that is needed.
-    pub(crate) fn shortage_after_reclaiming(&self, copy: u64) -> Result<Option<String>, VolumeError> {
-        if self.space_shortage(copy)?.is_some() {
-            self.delete_older_until_free(copy.saturating_add(WORKING_BYTES))?;
+    /// Deletes older quarantined data if there is a [`Self::space_shortage`], and describes the shortage
+    /// that remains. Unlike [`Self::reclaim_space`], it keeps the most recent entry of any kind.
+    pub(crate) fn reclaim_and_report_shortage(
+        &self,
+        database_bytes: u64,
+    ) -> Result<Option<String>, VolumeError> {
+        if self.space_shortage(database_bytes)?.is_some() {
+            self.delete_older_until_free(database_bytes.saturating_add(WORKING_BYTES))?;
         }
-        self.space_shortage(copy)
+        self.space_shortage(database_bytes)
     }
 
     /// Deletes quarantined directories, oldest first, until `needed` bytes are free. The most
@@ -191,7 +195,7 @@ mod tests {
     #[test]
     fn a_full_disk_never_costs_the_most_recent_entry() {
         let (_directory, files) = volume(&[RECOVERED, ABANDONED, "corrupt"]);
-        assert_eq!(files.shortage_after_reclaiming(0).unwrap(), None);
+        assert_eq!(files.reclaim_and_report_shortage(0).unwrap(), None);
         assert_eq!(kept(&files).len(), 3, "there is enough space");
         files.delete_older_until_free(HUGE).unwrap();
         assert_eq!(kept(&files), ["corrupt-2"]);

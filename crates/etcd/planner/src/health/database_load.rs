@@ -44,18 +44,19 @@ impl DatabaseLoad {
         }
     }
 
+    /// Notes when etcd's `total` CPU time last changed, once the database has been replaced.
+    pub(super) fn observe_cpu_time(&mut self, total: Duration, now: Duration) {
+        let has_changed = self.last_cpu_use.is_none_or(|known| known.total != total);
+        if self.replaced_at.is_some() && has_changed {
+            self.last_cpu_use = Some(CpuUse { total, noticed: now });
+        }
+    }
+
     /// Whether etcd is still loading a replaced database, judged by its recent CPU use. The load
     /// takes as long as a start would, so it has the same timeout.
-    pub(super) fn is_active(&mut self, cpu_time: Option<Duration>, now: Duration) -> bool {
-        let (Some(replaced_at), Some(cpu_time)) = (self.replaced_at, cpu_time) else { return false };
-
-        let last_active = match self.last_cpu_use {
-            Some(known) if known.total == cpu_time => known.noticed,
-            _ => now,
-        };
-        self.last_cpu_use = Some(CpuUse { total: cpu_time, noticed: last_active });
-
-        now.saturating_sub(last_active) < MAX_IDLE && now.saturating_sub(replaced_at) < STARTUP_TIMEOUT
+    pub(super) fn is_active(&self, now: Duration) -> bool {
+        let (Some(replaced_at), Some(cpu_use)) = (self.replaced_at, self.last_cpu_use) else { return false };
+        now.saturating_sub(cpu_use.noticed) < MAX_IDLE && now.saturating_sub(replaced_at) < STARTUP_TIMEOUT
     }
 }
 
@@ -68,7 +69,8 @@ mod tests {
         let mut load = DatabaseLoad::default();
         let mut is_active = |inode, serves, cpu_time, now| {
             load.observe_file(Some(inode), serves, Duration::from_secs(now));
-            load.is_active(Some(Duration::from_secs(cpu_time)), Duration::from_secs(now))
+            load.observe_cpu_time(Duration::from_secs(cpu_time), Duration::from_secs(now));
+            load.is_active(Duration::from_secs(now))
         };
         assert!(!is_active(1, true, 1, 0));
         assert!(!is_active(1, false, 2, 1), "a busy loop is a hang");

@@ -76,6 +76,22 @@ impl Reads {
 
     /// Judges the open read by its age, and returns a local read or a flush if one is due.
     pub(super) fn continue_poll(&mut self, disk: &DiskMonitor, now: Duration) -> Option<Probe> {
+        self.judge_open_read(disk, now);
+
+        if self.needs_local_read {
+            self.needs_local_read = false;
+            self.open = Some(OpenRead { probe: Probe::LocalRead, sent: now });
+            return Some(Probe::LocalRead);
+        }
+        if self.flush_at.is_some_and(|at| now >= at) {
+            self.flush_at = None;
+            return Some(Probe::Flush);
+        }
+        None
+    }
+
+    /// Ends the validity of the last result once the open read has taken too long.
+    fn judge_open_read(&mut self, disk: &DiskMonitor, now: Duration) {
         let patience = self.patience(disk);
         match self.open {
             Some(OpenRead { probe: Probe::QuorumRead, sent }) if now >= sent + patience => {
@@ -83,18 +99,12 @@ impl Reads {
                     "it did not serve a linearizable read within {patience:.1?}, which needs a quorum"
                 )));
             }
+            // The previous local read no longer shows that etcd responds.
             Some(OpenRead { probe: Probe::LocalRead, sent }) if now >= sent + LATE_AFTER => self.local = None,
+            // No read is overdue, so a ready member still counts as serving.
             _ if self.why_unready().is_none() => self.last_served = Some(now),
             _ => {}
         }
-
-        if std::mem::take(&mut self.needs_local_read) {
-            self.open = Some(OpenRead { probe: Probe::LocalRead, sent: now });
-            return Some(Probe::LocalRead);
-        }
-
-        let is_flush_due = self.flush_at.take_if(|at| now >= *at).is_some();
-        is_flush_due.then_some(Probe::Flush)
     }
 
     /// Records the response to the open read.

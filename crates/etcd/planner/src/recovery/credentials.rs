@@ -32,7 +32,7 @@ pub struct CredentialUpdate {
 }
 
 impl CredentialUpdate {
-    /// Returns the prefixes of all keys that [`Self::keeps`] has to see.
+    /// Returns the prefixes of all keys that [`Self::observe`] has to see.
     pub fn prefixes(&self) -> [String; 3] {
         [CLUSTER_BINDINGS, BINDINGS, CLIENT_AUTHORITIES].map(|path| self.keys.key(path))
     }
@@ -42,16 +42,20 @@ impl CredentialUpdate {
         Self { keys, admin_group, has_rotated_authorities, has_bindings: false, is_admin_bound: false }
     }
 
-    /// Takes account of one stored object. Returns `false` if it must be deleted.
-    pub fn keeps(&mut self, key: &[u8], value: &[u8]) -> bool {
-        let Some(path) = self.keys.path(key).map(String::from_utf8_lossy) else { return true };
+    /// Notes what one stored object shows about the admin binding.
+    pub fn observe(&mut self, key: &[u8], value: &[u8]) {
+        let Some(path) = self.keys.path(key).map(String::from_utf8_lossy) else { return };
 
         let cluster_binding = path.strip_prefix(CLUSTER_BINDINGS);
         self.has_bindings |= cluster_binding.is_some();
         if cluster_binding == Some(ADMINISTRATORS) {
             self.is_admin_bound = self.admin_group.as_deref().is_some_and(|group| binds_only(value, group));
         }
+    }
 
+    /// Returns `false` if the object at `key` must be deleted.
+    pub fn keeps(&self, key: &[u8]) -> bool {
+        let Some(path) = self.keys.path(key).map(String::from_utf8_lossy) else { return true };
         match binding_name(&path) {
             // The bindings of scoped kubeconfigs may name revoked users, so all of them are deleted.
             // cluster-bootstrap knows the current users, and binds them again.
@@ -152,7 +156,10 @@ mod tests {
     fn updated(mut data: Data, has_rotated: bool, unique: u32) -> Data {
         let mut update =
             CredentialUpdate::new(KeySpace::new("/shop"), Some("current".to_owned()), has_rotated);
-        data.retain(|key, value| update.keeps(key.as_bytes(), value));
+        for (key, value) in &data {
+            update.observe(key.as_bytes(), value);
+        }
+        data.retain(|key, _| update.keeps(key.as_bytes()));
         data.extend(update.admin_binding(unique).map(|(key, value)| (key, value.into_bytes())));
         data
     }

@@ -147,7 +147,8 @@ fn a_healthy_member_stays_until_the_api_servers_can_use_the_others() {
     );
     let mut planner = RolloutPlanner::new(Duration::ZERO);
     assert_eq!(planner.plan(&waiting, Duration::ZERO).unreached, None);
-    assert_eq!(planner.plan(&waiting, REACH_TIMEOUT).unreached, Some(("api".into(), "e-2".into())));
+    let unreached = UnreachedMember { server: "api".into(), member: "e-2".into() };
+    assert_eq!(planner.plan(&waiting, REACH_TIMEOUT).unreached, Some(unreached));
     let itself = view("e-0", &[healthy("e-0", "old"), unused(healthy("e-1", "old")), healthy("e-2", "old")]);
     assert_eq!(after_settling(&itself).1, Some(("e-1".into(), EvictionReason::OthersHealthy)));
     let mut repair = waiting;

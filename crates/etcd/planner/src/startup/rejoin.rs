@@ -20,9 +20,8 @@ pub(super) fn rejoin(view: &Observation) -> Step {
     };
 
     let mine = view.listed(quorum);
-    let another_learner =
-        quorum.members.iter().find(|member| member.learner && mine.is_none_or(|mine| mine.id != member.id));
-    if let Some(learner) = another_learner {
+    let my_id = mine.map(|entry| entry.id);
+    if let Some(learner) = quorum.members.iter().find(|member| member.learner && Some(member.id) != my_id) {
         let name = if learner.name.is_empty() { "not started yet" } else { &learner.name };
         let detail = "members join one at a time. A learner that makes no progress for 5 minutes is \
                       removed. If you have added it and it still runs, promote or remove it with etcdctl";
@@ -88,44 +87,48 @@ fn may_remove(entry: &ListedMember, quorum: &Quorum) -> bool {
 /// (`isConnectedToQuorumAfterAddingNewMemberSince`). Otherwise a failed voter must be replaced
 /// first, and that voter needs the lock.
 fn may_add(view: &Observation, live: &LiveView, quorum: &Quorum) -> bool {
-    let answers = |member: &&ListedMember| {
-        let desired = view.desired.iter().find(|desired| member.matches(desired));
-        // A surplus member is not desired, but votes until it is removed. It has its listed name.
-        let name = desired.map_or(&member.name, |desired| &desired.name);
-        live.peers.iter().any(|peer| peer.name == *name && peer.etcd_answers)
-    };
-    let serving = quorum.members.iter().filter(|member| !member.learner).filter(answers).count();
+    let serving =
+        quorum.members.iter().filter(|member| !member.learner && etcd_answers(view, live, member)).count();
     // A single voter could never pass that check, so etcd exempts it.
     quorum.voters() == 1 || has_quorum(serving, quorum.voters() + 1)
+}
+
+fn etcd_answers(view: &Observation, live: &LiveView, member: &ListedMember) -> bool {
+    // A surplus member is not desired, but votes until it is removed. It has its listed name.
+    let name = desired_name(view, member).unwrap_or(&member.name);
+    live.peers.iter().any(|peer| peer.name == name && peer.etcd_answers)
+}
+
+/// The name of the desired member to which the entry `member` belongs.
+fn desired_name<'a>(view: &'a Observation, member: &ListedMember) -> Option<&'a str> {
+    view.desired.iter().find(|desired| member.matches(desired)).map(|desired| desired.name.as_str())
 }
 
 /// Lists all members with their peer URLs. etcd compares only URLs, so any name works for an entry
 /// that has none.
 fn initial_cluster(view: &Observation, quorum: &Quorum) -> Vec<(String, String)> {
-    let name = |member: &ListedMember| {
-        let desired = view.desired.iter().find(|desired| member.matches(desired));
-        match desired {
-            Some(desired) => desired.name.clone(),
+    let mut entries = Vec::new();
+    for member in &quorum.members {
+        let name = match desired_name(view, member) {
+            Some(name) => name.to_owned(),
             None if member.name.is_empty() => format!("member-{}", member.id),
             None => member.name.clone(),
-        }
-    };
-    quorum
-        .members
-        .iter()
-        .flat_map(|member| member.peer_urls.iter().map(move |url| (name(member), url.clone())))
-        .collect()
+        };
+        entries.extend(member.peer_urls.iter().map(|url| (name.clone(), url.clone())));
+    }
+    entries
+}
+
+fn peer_names(live: &LiveView, is_selected: fn(&PeerView) -> bool) -> Vec<&str> {
+    live.peers.iter().filter(|peer| is_selected(peer)).map(|peer| peer.name.as_str()).collect()
 }
 
 /// Explains why the member cannot rejoin. If too much data is missing, suggests a recovery.
 fn describe_no_quorum(view: &Observation, live: &LiveView) -> String {
     let total = member_count(view, live);
-    let names = |filter: fn(&PeerView) -> bool| -> Vec<&str> {
-        live.peers.iter().filter(|peer| filter(peer)).map(|peer| peer.name.as_str()).collect()
-    };
-    let responding = names(|peer| peer.etcd_answers);
-    let unresponsive = names(|peer| peer.report == PeerVolume::Unresponsive);
-    let empty = names(|peer| peer.report == PeerVolume::Empty);
+    let responding = peer_names(live, |peer| peer.etcd_answers);
+    let unresponsive = peer_names(live, |peer| peer.report == PeerVolume::Unresponsive);
+    let empty = peer_names(live, |peer| peer.report == PeerVolume::Empty);
 
     let reason = match &view.record {
         Record::Present { mine: Some(mine), .. } if mine.started && mine.volume_id == view.volume.id => {

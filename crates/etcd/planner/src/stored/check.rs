@@ -30,6 +30,22 @@ pub struct Expected<'a> {
     pub quota: Option<u64>,
 }
 
+impl Expected<'_> {
+    /// Whether the API servers are known to be unable to read the values that need `key`.
+    fn is_known_to_lack(&self, key: &NeededKey) -> bool {
+        if self.secretbox.is_none() && !key.is_kms() {
+            return false;
+        }
+        let keys = DecryptionKeys { secretbox: self.secretbox.unwrap_or_default(), kms: self.kms };
+        !keys.contain(key)
+    }
+
+    /// Whether the KMS plugin is known not to be used for `resource`.
+    fn is_known_to_omit(&self, resource: &str) -> bool {
+        self.kms_resources.as_ref().is_some_and(|listed| !is_encrypted_resource(resource, listed))
+    }
+}
+
 /// A reason not to use the data. Each message ends with a remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Objection {
@@ -144,15 +160,11 @@ pub fn check(inventory: &Inventory, expected: &Expected<'_>) -> Result<(), Objec
 }
 
 fn check_encryption(inventory: &Inventory, expected: &Expected<'_>) -> Vec<Objection> {
-    let keys = DecryptionKeys { secretbox: expected.secretbox.unwrap_or_default(), kms: expected.kms };
     let mut objections = Vec::new();
     for ((key, resource), &objects) in &inventory.encrypted {
-        // Unknown settings cause no objection. For secretbox, `keys` is then empty and proves nothing.
-        let is_listed = expected.kms_resources.as_ref().is_none_or(|it| is_encrypted_resource(resource, it));
-        let is_checked = key.is_kms() || expected.secretbox.is_some();
-        if is_checked && !keys.contain(key) {
+        if expected.is_known_to_lack(key) {
             objections.push(Objection::MissingKey { key: key.clone(), resource: resource.clone(), objects });
-        } else if key.is_kms() && !is_listed {
+        } else if key.is_kms() && expected.is_known_to_omit(resource) {
             objections.push(Objection::UnlistedResource(resource.clone()));
         }
     }

@@ -59,28 +59,38 @@ impl Inventory {
 
         match StoredValue::parse(value) {
             StoredValue::Encrypted { key: needed, ciphertext } => {
-                if self.kms_key_ids.len() < MAX_ENTRIES
-                    && let Some(id) = needed.kms_key_id(ciphertext)
-                    && id.len() <= MAX_KMS_KEY_ID_BYTES
-                {
-                    self.kms_key_ids.insert(id);
+                if let Some(id) = needed.kms_key_id(ciphertext) {
+                    self.add_kms_key_id(id);
                 }
-
-                // If the map is full, the object's key cannot be checked, so it counts as unreadable.
-                // A tenant cannot fill the map: the operator chooses the keys and the encrypted resources.
-                if !count(&mut self.encrypted, (needed, resource.clone())) {
-                    self.add_unreadable(key);
-                }
+                self.add_encrypted(key, needed, &resource);
             }
             // One Secret in an unknown format keeps every API server from becoming ready.
             StoredValue::Unknown if resource == SECRETS => self.add_unreadable(key),
             _ => {}
         }
 
-        if !count(&mut self.resources, resource.clone()) {
-            *self.resources.entry(OTHER_RESOURCES.to_owned()).or_default() += 1;
-        }
+        let counted_as =
+            if has_room(&self.resources, &resource) { resource.as_str() } else { OTHER_RESOURCES };
+        *self.resources.entry(counted_as.to_owned()).or_default() += 1;
         Some(resource)
+    }
+
+    fn add_kms_key_id(&mut self, id: String) {
+        if self.kms_key_ids.len() < MAX_ENTRIES && id.len() <= MAX_KMS_KEY_ID_BYTES {
+            self.kms_key_ids.insert(id);
+        }
+    }
+
+    /// Counts the object at `etcd_key`, which is encrypted with `needed`.
+    fn add_encrypted(&mut self, etcd_key: &[u8], needed: NeededKey, resource: &str) {
+        let entry = (needed, resource.to_owned());
+        if has_room(&self.encrypted, &entry) {
+            *self.encrypted.entry(entry).or_default() += 1;
+        } else {
+            // The key that it needs cannot be checked, so the object counts as unreadable. A tenant
+            // cannot fill the map: the operator chooses the keys and the encrypted resources.
+            self.add_unreadable(etcd_key);
+        }
     }
 
     /// Records that the object at `key` did not decrypt. [`Self::add`] only notes the name of its key.
@@ -111,13 +121,9 @@ impl Inventory {
     }
 }
 
-/// Increments the count of `entry`. Returns `false` if the map is full.
-fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, entry: K) -> bool {
-    let fits = counts.len() < MAX_ENTRIES || counts.contains_key(&entry);
-    if fits {
-        *counts.entry(entry).or_default() += 1;
-    }
-    fits
+/// Whether `entry` can be counted without exceeding [`MAX_ENTRIES`].
+fn has_room<K: Ord>(counts: &BTreeMap<K, u64>, entry: &K) -> bool {
+    counts.len() < MAX_ENTRIES || counts.contains_key(entry)
 }
 
 /// Chooses the objects that are read for an inventory while the API is down
@@ -142,8 +148,8 @@ impl<'a> Sampler<'a> {
         Self { listed, ..Self::default() }
     }
 
-    /// Takes the objects in the order of their keys. Returns whether the rest of `resource` can be skipped.
-    pub fn has_enough(&mut self, resource: String, value: &[u8]) -> bool {
+    /// Takes the next object, in the order of the keys.
+    pub fn observe(&mut self, resource: String, value: &[u8]) {
         if resource != self.resource {
             let is_needed = is_encrypted_resource(&resource, self.listed) || resource == "servicecidrs";
             *self = Self { resource, is_needed, ..Self::new(self.listed) };
@@ -152,6 +158,10 @@ impl<'a> Sampler<'a> {
         self.objects += 1;
         self.bytes += value.len();
         self.is_needed |= NeededKey::split(value).is_some();
+    }
+
+    /// Returns whether the rest of the last object's resource can be skipped.
+    pub fn has_enough(&self) -> bool {
         !self.is_needed && (self.objects >= SAMPLE_OBJECTS || self.bytes >= SAMPLE_BYTES)
     }
 }

@@ -105,8 +105,13 @@ fn only_large_resources_without_encryption_are_skipped() {
         ("secrets", "{}", false),
         ("statefulsets", "{}", false),
     ] {
-        assert!(!sampler.has_enough(resource.to_owned(), first.as_bytes()));
-        assert_eq!((0..SAMPLE_OBJECTS).any(|_| sampler.has_enough(resource.to_owned(), b"{}")), is_skipped);
+        sampler.observe(resource.to_owned(), first.as_bytes());
+        assert!(!sampler.has_enough());
+
+        for _ in 0..SAMPLE_OBJECTS {
+            sampler.observe(resource.to_owned(), b"{}");
+        }
+        assert_eq!(sampler.has_enough(), is_skipped);
     }
 }
 

@@ -20,6 +20,8 @@ use crate::reconcile::desired::{Desired, KUBE_SYSTEM, Resource, object};
 
 const NAME: &str = "apiserver-proxy";
 const DIRECTORY: &str = "/etc/apiserver-proxy";
+const ROOT: u32 = 0;
+const NON_ROOT: u32 = 65532;
 /// A shell script that adds the address `$0` to the loopback interface, unless it is there. The address
 /// is never removed, because the next Pod starts before this one stops.
 const ADD_ADDRESS: &str = r#"[ -n "`ip address show dev lo to $0`" ] || ip address add $0 dev lo scope host"#;
@@ -37,23 +39,13 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> Vec<D
 }
 
 /// Returns the content of `haproxy.cfg`.
-fn configuration(ProxyAddresses { address, node_address }: &ProxyAddresses) -> String {
-    let host = &address.host;
-    let family = if node_address.is_ipv4() { "ipv4" } else { "ipv6" };
+fn configuration(addresses: &ProxyAddresses) -> String {
+    let node_address = addresses.node_address;
     let Keepalive { idle_seconds, timeout_seconds } = Keepalive::API_CLIENT;
 
-    let servers = |options: &str| {
-        format!(
-            "# This TLS layer only carries the host name. The Pod verifies the API server in its own.
-  default-server ssl verify none sni str({host})
-  server-template dns 4 {address} resolvers node resolve-prefer {family} init-addr none{options}
-  # The address at startup, for a DNS outage or a name in /etc/hosts.
-  server startup {address} init-addr libc,none backup{options}"
-        )
-    };
     // HAProxy 2.6 accepts tcp-ut in `default-server`, but does not apply it.
-    let http2_servers = servers(&format!(" tcp-ut {}s", Keepalive::API_CLIENT.total_seconds()));
-    let http1_servers = servers("");
+    let http2_servers = servers(addresses, &format!(" tcp-ut {}s", Keepalive::API_CLIENT.total_seconds()));
+    let http1_servers = servers(addresses, "");
 
     format!(
         "global
@@ -97,21 +89,35 @@ backend http1
     )
 }
 
+/// Returns the servers of a backend. `options` is appended to the line of each server.
+fn servers(ProxyAddresses { address, node_address }: &ProxyAddresses, options: &str) -> String {
+    let host = &address.host;
+    let family = if node_address.is_ipv4() { "ipv4" } else { "ipv6" };
+    format!(
+        "# This TLS layer only carries the host name. The Pod verifies the API server in its own.
+  default-server ssl verify none sni str({host})
+  server-template dns 4 {address} resolvers node resolve-prefer {family} init-addr none{options}
+  # The address at startup, for a DNS outage or a name in /etc/hosts.
+  server startup {address} init-addr libc,none backup{options}"
+    )
+}
+
+fn security_context(user: u32, capabilities: &Value) -> Value {
+    json!({
+        "runAsUser": user,
+        "runAsGroup": user,
+        "allowPrivilegeEscalation": false,
+        "capabilities": capabilities,
+        "readOnlyRootFilesystem": true,
+    })
+}
+
 /// Returns the proxy's `DaemonSet`. The host network lets the proxy start before the network
 /// plugin, which needs the API.
 fn daemon_set(objects: &NodeObjects<'_>, addresses: &ProxyAddresses, configuration: &str) -> Desired {
     let settings = &objects.settings.addons.api_server_proxy;
     let image = settings.image.reference(HAPROXY.repository, HAPROXY.tag);
     let resources: Value = settings.resources.clone().unwrap_or_default().into();
-    let security = |user: u32, capabilities: Value| {
-        json!({
-            "runAsUser": user,
-            "runAsGroup": user,
-            "allowPrivilegeEscalation": false,
-            "capabilities": capabilities,
-            "readOnlyRootFilesystem": true,
-        })
-    };
 
     let workload = Workload {
         resource: Resource::DaemonSet,
@@ -141,14 +147,14 @@ fn daemon_set(objects: &NodeObjects<'_>, addresses: &ProxyAddresses, configurati
                 "imagePullPolicy": "IfNotPresent",
                 "command": ["sh", "-c", ADD_ADDRESS, addresses.node_address],
                 "resources": resources,
-                "securityContext": security(0, json!({ "drop": ["ALL"], "add": ["NET_ADMIN"] })),
+                "securityContext": security_context(ROOT, &json!({ "drop": ["ALL"], "add": ["NET_ADMIN"] })),
             }],
             "volumes": [{ "name": "configuration", "configMap": { "name": NAME } }],
         }),
         container: json!({
             "image": image,
             "command": ["haproxy", "-W", "-db", "-f", format!("{DIRECTORY}/haproxy.cfg")],
-            "securityContext": security(65532, json!({ "drop": ["ALL"] })),
+            "securityContext": security_context(NON_ROOT, &json!({ "drop": ["ALL"] })),
             "volumeMounts": [{ "name": "configuration", "mountPath": DIRECTORY, "readOnly": true }],
         }),
     };

@@ -53,24 +53,15 @@ impl Workload<'_> {
         container["resources"] = self.resources;
         // The field is usually absent, and Kubernetes then mounts a token.
         let is_api_client = pod["automountServiceAccountToken"] != false;
-        let mut editable = if is_api_client { add_keepalive(&mut container, self.name) } else { Vec::new() };
+        let mut editable = Vec::new();
+        if is_api_client {
+            editable.extend(add_keepalive(&mut container, self.name));
+        }
 
         pod["containers"] = json!([container]);
         pod["serviceAccountName"] = self.name.into();
         pod["nodeSelector"] = json!({ "kubernetes.io/os": "linux" });
-
-        // A tenant may set each scheduling field that the operator has left empty.
-        for (path, given) in [
-            (".spec.template.spec.nodeSelector", json!(scheduling.node_selector)),
-            (".spec.template.spec.tolerations", json!(scheduling.tolerations)),
-            (".spec.template.spec.affinity", json!(scheduling.affinity)),
-        ] {
-            if given == json!({}) || given == json!([]) {
-                editable.push(path.to_owned());
-            } else {
-                pod[path.trim_start_matches(".spec.template.spec.")] = given;
-            }
-        }
+        editable.extend(add_scheduling(&mut pod, scheduling));
 
         let secrets = &objects.settings.addons.image_pull_secrets;
         if !secrets.is_empty() {
@@ -94,6 +85,24 @@ impl Workload<'_> {
         desired.body["metadata"]["annotations"] = json!({ "pilothouse.io/spec-hash": hash });
         Desired { editable, ..desired }
     }
+}
+
+/// Sets the scheduling fields that the operator has given. Returns the paths of the others, which a
+/// tenant may set.
+fn add_scheduling(pod: &mut Value, scheduling: &Scheduling) -> Vec<String> {
+    let mut editable = Vec::new();
+    for (field, given) in [
+        ("nodeSelector", json!(scheduling.node_selector)),
+        ("tolerations", json!(scheduling.tolerations)),
+        ("affinity", json!(scheduling.affinity)),
+    ] {
+        if given == json!({}) || given == json!([]) {
+            editable.push(format!(".spec.template.spec.{field}"));
+        } else {
+            pod[field] = given;
+        }
+    }
+    editable
 }
 
 /// Adds the variables with which client-go notices a dead API server. Returns the paths of their

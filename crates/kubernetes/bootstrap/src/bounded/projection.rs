@@ -10,6 +10,8 @@ use serde_json::{Map, Value};
 const VALUE_BYTES: usize = 2 * size_of::<Value>();
 /// The memory that is counted for each map. A map allocates a B-tree node for 11 entries.
 const MAP_BYTES: usize = 640;
+/// Memory for the metadata of a list, which holds its continue token.
+const MAX_METADATA_BYTES: usize = 32 * 1024;
 
 /// A tree of field names. It applies to each item of a list, and a leaf selects a whole value.
 #[derive(Debug, Clone, Default)]
@@ -35,7 +37,10 @@ impl Projection {
     pub(crate) fn new(paths: &[&str], max_bytes: usize) -> Self {
         let mut fields = Fields::default();
         for path in paths {
-            path.split('.').fold(&mut fields, Fields::child);
+            let mut parent = &mut fields;
+            for name in path.split('.') {
+                parent = parent.get_or_insert(name);
+            }
         }
         Self { fields, max_bytes }
     }
@@ -60,13 +65,23 @@ impl Projected {
 }
 
 impl Fields {
-    fn child(&mut self, name: &str) -> &mut Self {
+    fn get_or_insert(&mut self, name: &str) -> &mut Self {
         self.0.entry(name.to_owned()).or_default()
+    }
+
+    /// Returns what is selected within the field `name`, or `None` if that field is skipped.
+    fn selection_in(&self, name: &str) -> Option<&Self> {
+        // A leaf of the tree selects everything below it.
+        if self.0.is_empty() { Some(self) } else { self.0.get(name) }
     }
 
     fn add(&mut self, example: &Value) {
         match example {
-            Value::Object(fields) => fields.iter().for_each(|(name, value)| self.child(name).add(value)),
+            Value::Object(fields) => {
+                for (name, value) in fields {
+                    self.get_or_insert(name).add(value);
+                }
+            }
             Value::Array(items) => items.iter().for_each(|item| self.add(item)),
             _ => {}
         }
@@ -160,9 +175,7 @@ impl<'de> Visitor<'de> for Selector<'_> {
         self.reserve(MAP_BYTES);
 
         while let Some(name) = entries.next_key::<String>()? {
-            // A leaf of the tree selects everything below it.
-            let inner = if self.fields.0.is_empty() { Some(self.fields) } else { self.fields.0.get(&name) };
-            if let Some(fields) = inner
+            if let Some(fields) = self.fields.selection_in(&name)
                 && self.reserve(name.len() + 2 * VALUE_BYTES)
             {
                 let value = entries.next_value_seed(Selector { fields, bytes_left: self.bytes_left })?;
@@ -176,6 +189,8 @@ impl<'de> Visitor<'de> for Selector<'_> {
 }
 
 /// Reads a Kubernetes list. It passes each item to `each`, and returns the list's metadata.
+///
+/// It visits two levels: the list object as a map, and then its `items` as a sequence.
 #[derive(Clone, Copy)]
 pub(super) struct List<'a> {
     pub(super) item: &'a Projection,
@@ -223,7 +238,7 @@ impl<'de> Visitor<'de> for List<'_> {
                     has_items = true;
                 }
                 // A projection without paths selects every field.
-                "metadata" => match entries.next_value_seed(&Projection::new(&[], 32 * 1024))? {
+                "metadata" => match entries.next_value_seed(&Projection::new(&[], MAX_METADATA_BYTES))? {
                     Projected { value, is_complete: true } => metadata = value,
                     _ => return Err(Error::custom("the list's continue token is too long")),
                 },

@@ -90,7 +90,7 @@ impl Plan {
     }
 
     /// Returns the path of the first binding that must change.
-    pub(super) fn first(&self) -> Option<&String> {
+    pub(super) fn first_change(&self) -> Option<&String> {
         self.delete.iter().chain(self.apply.keys()).next()
     }
 }
@@ -143,7 +143,7 @@ mod tests {
             cluster.retain(|path, _| !plan.delete.contains(path));
             cluster.extend(plan.apply);
 
-            prop_assert!(planned(&cluster).first().is_none());
+            prop_assert!(planned(&cluster).first_change().is_none());
             for (path, live) in old.iter().chain(&cluster) {
                 let client = live["metadata"]["labels"][LABEL].as_str().unwrap();
                 let is_granted = clients.get(client).into_iter().flatten().any(|it| {

@@ -79,18 +79,17 @@ pub(crate) struct EndpointService {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Seen {
     /// The last usable addresses. `None` if the Service has never had any.
-    reached: Option<Reached>,
+    location: Option<Location>,
     /// Describes the last event, for logs and errors.
     status: String,
 }
 
 /// The external addresses of a Service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Reached {
-    /// IP addresses.
-    At(Vec<ApiServerAddress>),
-    /// Hostnames, because some load balancers have no fixed address.
-    By(Vec<String>),
+enum Location {
+    Addresses(Vec<ApiServerAddress>),
+    /// Some load balancers have no fixed address.
+    Hostnames(Vec<String>),
 }
 
 impl Found {
@@ -114,7 +113,7 @@ impl EndpointSource {
             Self::Given(addresses) => Ok(Found::current(addresses.clone())),
             Self::Service(service) => Ok(Found::current(service.addresses().await?)),
             Self::Named { names, last, fallback } => {
-                let why = match resolved(names).await {
+                let why = match resolve(names).await {
                     Ok(addresses) => {
                         last.replace(Some(addresses.clone()));
                         return Ok(Found::current(addresses));
@@ -158,7 +157,7 @@ pub(crate) fn missing_record(found: &Result<Found, AddressError>) -> String {
 impl EndpointService {
     /// Returns the Service `name`, without contacting the cluster.
     pub(crate) fn new(api: ManagementApi, name: &str) -> Self {
-        let seen = Seen { reached: None, status: "not read yet".to_owned() };
+        let seen = Seen { location: None, status: "not read yet".to_owned() };
         Self {
             api,
             name: name.to_owned(),
@@ -169,51 +168,50 @@ impl EndpointService {
     }
 
     async fn follow(&self) {
-        follow::<Service>(&self.api, &self.name, |followed| {
-            if let Some(other) = &self.shared_with {
-                other.update(&followed);
-            }
-            if let Followed::Present(service) = &followed {
-                self.port.set(port_of(service, "https"));
-            }
+        follow::<Service>(&self.api, &self.name, |followed| self.update(followed)).await;
+    }
 
-            let before = self.seen.borrow().clone();
-            let now = after(before.clone(), followed);
-            if now != before {
-                tracing::info!(
-                    service = self.name,
-                    status = now.status,
-                    "the API servers' Service has changed"
-                );
-            }
-            *self.seen.borrow_mut() = now;
-        })
-        .await;
+    /// Applies a watch event, and passes it on to the other user of the watch.
+    fn update(&self, followed: Followed<Service>) {
+        if let Some(other) = &self.shared_with {
+            other.update(&followed);
+        }
+        if let Followed::Present(service) = &followed {
+            self.port.set(port_of(service, "https"));
+        }
+
+        let before = self.seen.borrow().clone();
+        let now = after_event(before.clone(), followed);
+        if now != before {
+            tracing::info!(service = self.name, status = now.status, "the API servers' Service has changed");
+        }
+        *self.seen.borrow_mut() = now;
     }
 
     async fn addresses(&self) -> Result<Vec<ApiServerAddress>, AddressError> {
-        let Seen { reached, status } = self.seen.borrow().clone();
+        let Seen { location, status } = self.seen.borrow().clone();
         let service = format!("{}/{}", self.api.namespace(), self.name);
-        match reached {
-            Some(Reached::At(addresses)) => Ok(addresses),
-            Some(Reached::By(names)) => {
-                resolved(&names).await.map_err(|source| AddressError::LoadBalancer { service, source })
+        match location {
+            Some(Location::Addresses(addresses)) => Ok(addresses),
+            Some(Location::Hostnames(names)) => {
+                resolve(&names).await.map_err(|source| AddressError::LoadBalancer { service, source })
             }
             None => Err(AddressError::Service { service, status }),
         }
     }
 }
 
-/// Applies a watch event. An event without usable addresses changes only the status.
-fn after(before: Seen, followed: Followed<Service>) -> Seen {
+/// Returns the state after a watch event. An event without usable addresses changes only the
+/// status.
+fn after_event(before: Seen, followed: Followed<Service>) -> Seen {
     match followed {
-        Followed::Present(service) => match reached(&service) {
-            Ok(reached) => {
-                let status = match &reached {
-                    Reached::At(addresses) => joined(addresses.iter().map(ToString::to_string)),
-                    Reached::By(names) => joined(names.iter().cloned()),
+        Followed::Present(service) => match location_of(&service) {
+            Ok(location) => {
+                let status = match &location {
+                    Location::Addresses(addresses) => joined(addresses.iter().map(ToString::to_string)),
+                    Location::Hostnames(names) => joined(names.iter().cloned()),
                 };
-                Seen { reached: Some(reached), status }
+                Seen { location: Some(location), status }
             }
             Err(status) => Seen { status, ..before },
         },
@@ -223,23 +221,23 @@ fn after(before: Seen, followed: Followed<Service>) -> Seen {
 }
 
 /// Returns the load balancer's IPs, or else its hostnames, or else the Service's cluster IPs.
-fn reached(service: &Service) -> Result<Reached, String> {
+fn location_of(service: &Service) -> Result<Location, String> {
     let ingress = load_balancer(service);
     let mut rejected = Vec::new();
 
     let balanced = parse_usable(ingress.iter().filter_map(|entry| entry.ip.as_deref()), &mut rejected);
     if !balanced.is_empty() {
-        return Ok(Reached::At(balanced));
+        return Ok(Location::Addresses(balanced));
     }
 
     let names: Vec<String> = ingress.iter().filter_map(|entry| entry.hostname.clone()).collect();
     if !names.is_empty() {
-        return Ok(Reached::By(names));
+        return Ok(Location::Hostnames(names));
     }
 
     let inside = parse_usable(cluster_ips(service), &mut rejected);
     if !inside.is_empty() {
-        return Ok(Reached::At(inside));
+        return Ok(Location::Addresses(inside));
     }
 
     rejected.insert(0, "it has no address that Pods can reach".to_owned());
@@ -274,7 +272,7 @@ fn cluster_ips(service: &Service) -> Vec<&str> {
 
 /// Resolves names, because endpoints can hold only IP addresses. The cluster IP is not an
 /// alternative: workers outside the management cluster cannot reach it.
-async fn resolved(names: &[String]) -> Result<Vec<ApiServerAddress>, ResolveError> {
+async fn resolve(names: &[String]) -> Result<Vec<ApiServerAddress>, ResolveError> {
     let mut addresses: Vec<ApiServerAddress> = Vec::new();
     for name in names {
         let found = tokio::time::timeout(DNS_TIMEOUT, tokio::net::lookup_host((name.as_str(), 0))).await;
@@ -304,13 +302,13 @@ mod tests {
 
     use super::*;
 
-    fn reached_by(spec: &Value, ingress: &Value) -> Result<Reached, String> {
+    fn reached_by(spec: &Value, ingress: &Value) -> Result<Location, String> {
         let service = json!({ "spec": spec, "status": { "loadBalancer": { "ingress": ingress } } });
-        reached(&serde_json::from_value(service).unwrap())
+        location_of(&serde_json::from_value(service).unwrap())
     }
 
-    fn at(addresses: &[&str]) -> Reached {
-        Reached::At(addresses.iter().map(|address| address.parse().unwrap()).collect())
+    fn at(addresses: &[&str]) -> Location {
+        Location::Addresses(addresses.iter().map(|address| address.parse().unwrap()).collect())
     }
 
     #[test]
@@ -320,7 +318,7 @@ mod tests {
         assert_eq!(reached_by(&inside, &json!([{ "ip": "192.0.2.7" }])), Ok(at(&["192.0.2.7"])));
         assert_eq!(
             reached_by(&inside, &json!([{ "hostname": "lb.example" }])),
-            Ok(Reached::By(vec!["lb.example".into()]))
+            Ok(Location::Hostnames(vec!["lb.example".into()]))
         );
         assert_eq!(
             reached_by(&inside, &json!([{ "hostname": "lb.example", "ip": "192.0.2.7" }])),
@@ -346,7 +344,7 @@ mod tests {
     #[tokio::test]
     async fn names_resolve_to_the_addresses_that_pods_can_reach() {
         let of = async |names: &[&str]| {
-            resolved(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).await
+            resolve(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).await
         };
         // IP literals need no DNS server. Several names may have the same address.
         let known = ["192.0.2.7", "192.0.2.7", "2001:db8::7"];
@@ -360,11 +358,12 @@ mod tests {
 
     #[test]
     fn the_last_address_outlives_the_service() {
-        let nothing = Seen { reached: None, status: String::new() };
+        let nothing = Seen { location: None, status: String::new() };
         let service = json!({ "spec": { "clusterIP": "10.96.0.9" } });
-        let seen = after(nothing, Followed::Present(Box::new(serde_json::from_value(service).unwrap())));
+        let seen =
+            after_event(nothing, Followed::Present(Box::new(serde_json::from_value(service).unwrap())));
         assert_eq!(seen.status, "10.96.0.9");
-        let gone = after(seen.clone(), Followed::Absent);
-        assert_eq!((gone.reached, gone.status.as_str()), (seen.reached, "it does not exist"));
+        let gone = after_event(seen.clone(), Followed::Absent);
+        assert_eq!((gone.location, gone.status.as_str()), (seen.location, "it does not exist"));
     }
 }

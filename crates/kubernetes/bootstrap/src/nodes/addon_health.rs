@@ -22,6 +22,24 @@ pub(super) struct Unready {
     pub(super) starting: Vec<String>,
 }
 
+/// The Pods of a Deployment or a `DaemonSet`.
+struct PodCount {
+    ready: u64,
+    wanted: u64,
+}
+
+impl PodCount {
+    fn of(resource: Resource, live: &Projected) -> Self {
+        // A Deployment without a ready Pod has no `readyReplicas`.
+        let count = |pointer: &str| live.value.pointer(pointer).and_then(Value::as_u64).unwrap_or(0);
+        if resource == Resource::DaemonSet {
+            Self { ready: count("/status/numberReady"), wanted: count("/status/desiredNumberScheduled") }
+        } else {
+            Self { ready: count("/status/readyReplicas"), wanted: count("/spec/replicas") }
+        }
+    }
+}
+
 /// Checks the workloads in `list`. `signals` has the node counts.
 pub(super) async fn check(
     client: &Client,
@@ -33,11 +51,9 @@ pub(super) async fn check(
     let all_are_new = signals.nodes.is_some_and(|nodes| nodes.total == signals.new_nodes);
 
     for desired in list.iter().filter(|it| it.exists) {
-        let counts = match desired.resource {
-            Resource::Deployment => ["/status/readyReplicas", "/spec/replicas"],
-            Resource::DaemonSet => ["/status/numberReady", "/status/desiredNumberScheduled"],
-            _ => continue,
-        };
+        if !matches!(desired.resource, Resource::Deployment | Resource::DaemonSet) {
+            continue;
+        }
         let is_daemon_set = desired.resource == Resource::DaemonSet;
 
         let failure = |error| failed(&format!("check {}", desired.describe()), error);
@@ -45,8 +61,7 @@ pub(super) async fn check(
         let Some(live) = bounded::get(client, &desired.path(), &fields).await.map_err(failure)? else {
             continue;
         };
-        // A Deployment without a ready Pod has no `readyReplicas`.
-        let [ready, wanted] = counts.map(|it| live.value.pointer(it).and_then(Value::as_u64).unwrap_or(0));
+        let PodCount { ready, wanted } = PodCount::of(desired.resource, &live);
         if wanted > 0 && ready >= wanted {
             continue;
         }

@@ -61,6 +61,26 @@ macro_rules! custom_resource {
 custom_resource!(PilothouseControlPlane, "controlplane.pilothouse.io", "v1alpha1", "pilothousecontrolplanes");
 custom_resource!(Cluster, "cluster.x-k8s.io", "v1beta2", "clusters");
 
+/// What the watch of an object has last delivered.
+#[derive(Clone)]
+enum Latest<K> {
+    /// The management cluster has not responded yet.
+    Unread,
+    Present(Box<K>),
+    Absent,
+    Unavailable(Failure),
+}
+
+impl<K> Latest<K> {
+    fn of(followed: Followed<K>) -> Self {
+        match followed {
+            Followed::Present(object) => Self::Present(object),
+            Followed::Absent => Self::Absent,
+            Followed::Unavailable(error) => Self::Unavailable(describe(&error)),
+        }
+    }
+}
+
 /// Runs forever if `clusterAPI.enabled` is set.
 pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
     if !support.settings.cluster_api.enabled {
@@ -69,23 +89,10 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
     let Some((api, objects)) = &support.release else { return };
     let name = objects.release();
 
-    // The object is never created here, because Cluster API deletes it with the Cluster.
-    let no_plane =
-        format!("{KIND} {name} was deleted; run `helm upgrade` to create it, or uninstall the release");
-    let no_cluster = format!(
-        "Cluster {name} does not exist in namespace {}; if it exists elsewhere, move it here with its \
-         Machines, and otherwise create it",
-        api.namespace()
-    );
-
-    // Each cell holds the latest object, or why there is none. Until the first response, that is a
-    // failure without a message, which is not reported.
-    let plane = RefCell::new(Err(Failure::default()));
-    let cluster_spec = RefCell::new(Err(Failure::default()));
-    let store_plane = |seen: Followed<PilothouseControlPlane>| *plane.borrow_mut() = found(seen, &no_plane);
-    let store_cluster = |seen: Followed<Cluster>| {
-        *cluster_spec.borrow_mut() = found(seen, &no_cluster).map(|cluster| cluster.spec);
-    };
+    let plane = RefCell::new(Latest::<PilothouseControlPlane>::Unread);
+    let cluster = RefCell::new(Latest::<Cluster>::Unread);
+    let store_plane = |seen: Followed<PilothouseControlPlane>| *plane.borrow_mut() = Latest::of(seen);
+    let store_cluster = |seen: Followed<Cluster>| *cluster.borrow_mut() = Latest::of(seen);
 
     let rounds = async {
         let mut backoff = Backoff::new(INPUT_INTERVAL, MAX_BACKOFF);
@@ -94,8 +101,8 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
             let Some(address) = verified_address(shared) else { continue };
             let Some(version) = shared.version.get() else { continue };
 
-            let live: Result<Box<PilothouseControlPlane>, Failure> = plane.borrow().clone();
-            if let Ok(live) = &live
+            let latest_plane = plane.borrow().clone();
+            if let Latest::Present(live) = &latest_plane
                 && let Err(error) =
                     publish(api, name, live, contract::endpoint(&address), contract::status(version)).await
             {
@@ -105,16 +112,19 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
             }
             backoff.reset();
 
-            let failure = live.err().or_else(|| check_cluster(name, &cluster_spec.borrow(), &address));
-            match failure {
-                // The management cluster has not responded yet.
-                Some(why) if why.message().is_empty() => CLUSTER_API.report_failure(&support.registry, None),
-                // The Cluster is created after the install.
-                Some(why) if why.message() == no_cluster && !support.has_nodes() => {
-                    CLUSTER_API.notice(&support.registry, why.message());
+            let failure = match latest_plane {
+                Latest::Present(_) => {
+                    report_cluster(support, api, name, &cluster.borrow(), &address);
+                    continue;
                 }
-                why => CLUSTER_API.report_failure(&support.registry, why),
-            }
+                Latest::Unread => None,
+                // The object is never created here, because Cluster API deletes it with the Cluster.
+                Latest::Absent => Some(Failure::new(format!(
+                    "{KIND} {name} was deleted; run `helm upgrade` to create it, or uninstall the release"
+                ))),
+                Latest::Unavailable(failure) => Some(failure),
+            };
+            CLUSTER_API.report_failure(&support.registry, failure);
         }
     };
 
@@ -134,12 +144,35 @@ fn verified_address(shared: &Shared) -> Option<HostPort> {
     shared.join_address.borrow().clone()
 }
 
-/// Returns why the Cluster's spec is unknown or wrong.
-fn check_cluster(name: &str, spec: &Result<Value, Failure>, address: &HostPort) -> Option<Failure> {
-    match spec {
-        Ok(spec) => contract::check_cluster(name, spec, address).err().map(|mistake| Failure::of(&mistake)),
-        Err(failure) => Some(failure.clone()),
-    }
+/// Reports a Cluster that is missing, unreadable or wrong, or else clears the problem.
+fn report_cluster(
+    support: &NodeSupport,
+    api: &ManagementApi,
+    name: &str,
+    cluster: &Latest<Cluster>,
+    address: &HostPort,
+) {
+    let failure = match cluster {
+        Latest::Unread => None,
+        Latest::Present(cluster) => {
+            contract::check_cluster(name, &cluster.spec, address).err().map(|mistake| Failure::of(&mistake))
+        }
+        Latest::Absent => {
+            let message = format!(
+                "Cluster {name} does not exist in namespace {}; if it exists elsewhere, move it here with \
+                 its Machines, and otherwise create it",
+                api.namespace()
+            );
+            // The Cluster is created after the install.
+            if !support.has_nodes() {
+                CLUSTER_API.notice(&support.registry, &message);
+                return;
+            }
+            Some(Failure::new(message))
+        }
+        Latest::Unavailable(failure) => Some(failure.clone()),
+    };
+    CLUSTER_API.report_failure(&support.registry, failure);
 }
 
 /// Writes the endpoint and the status to the control plane object, where they differ from `live`.
@@ -163,15 +196,6 @@ async fn publish(
             .await?;
     }
     Ok(())
-}
-
-/// Returns the followed object, or why there is none. `if_absent` is the message for a missing one.
-fn found<K>(seen: Followed<K>, if_absent: &str) -> Result<Box<K>, Failure> {
-    match seen {
-        Followed::Present(object) => Ok(object),
-        Followed::Absent => Err(Failure::new(if_absent)),
-        Followed::Unavailable(error) => Err(describe(&error)),
-    }
 }
 
 fn describe(error: &ManagementError) -> Failure {

@@ -18,12 +18,11 @@ use kube::Client;
 use net::failure::Failure;
 use net::tls::TlsError;
 use serde_json::json;
-use supervisor_runtime::config::HostPort;
 use supervisor_runtime::config::nodes::ManifestSource;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::document::{Definition, DocumentError};
-use self::files::{Catalog, Listing};
+use self::files::{Catalog, Inputs, Listing};
 use super::support::{NodeSupport, Shared, first_of};
 use crate::bounded::{
     self, APPLY, Projection, RequestError, failed, is_denial, object_path, one_line, request,
@@ -129,14 +128,14 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
         sleep(POLL_INTERVAL / 10).await;
     }
 
-    let read_inputs = || (files::list(sources), shared.join_address.borrow().clone());
+    let read_inputs =
+        || Inputs { listing: files::list(sources), address: shared.join_address.borrow().clone() };
     let mut backoff = Backoff::new(POLL_INTERVAL / 2, RESYNC_INTERVAL / 2);
     let mut unrecorded = None;
     loop {
         let inputs = read_inputs();
-        let (listing, address) = &inputs;
-        let previous_listing = last_read.listing.replace(listing.clone());
-        if previous_listing != *listing {
+        let previous_listing = last_read.listing.replace(inputs.listing.clone());
+        if previous_listing != inputs.listing {
             checks::MANIFESTS.pending(&support.registry, "applying the manifests");
         }
 
@@ -169,8 +168,7 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
             sleep(POLL_INTERVAL).await;
         }
 
-        let (_, new_address) = read_inputs();
-        if new_address != *address {
+        if read_inputs().address != inputs.address {
             checks::MANIFESTS.pending(&support.registry, "applying the manifests with the new address");
         }
         let has_ended_early = Instant::now() < until;
@@ -200,7 +198,7 @@ fn summarize(problems: &[Failure]) -> Option<Failure> {
 /// `unrecorded` takes the record to the next round, so that no object is applied twice.
 async fn round(
     support: &NodeSupport,
-    inputs: &(Listing, Option<HostPort>),
+    inputs: &Inputs,
     managed: &[Desired],
     catalog: &mut Catalog,
     unrecorded: &mut Option<Record>,
@@ -210,29 +208,29 @@ async fn round(
         read_record(client).await.map_err(|error| failed("read the record of applied manifests", error))?;
     let mut record = unrecorded.take().unwrap_or_else(|| stored.clone());
 
-    // Read the files again if they have changed, or if an earlier round has freed a body that is
-    // due.
-    let needed = needed_names(catalog, &record, managed);
-    let lacks_body = catalog.definitions.iter().any(|it| it.body.is_empty() && needed.contains(&it.name));
-    if lacks_body || catalog.inputs.as_ref() != Some(inputs) {
+    if lacks_needed_body(catalog, &record, managed) || catalog.inputs.as_ref() != Some(inputs) {
         // Two catalogs may not fit into memory.
         *catalog = Catalog::default();
-        let (listing, address) = inputs.clone();
-        let load = tokio::task::spawn_blocking(move || Catalog::load(&listing, address.as_ref()));
+        let inputs = inputs.clone();
+        let load = tokio::task::spawn_blocking(move || Catalog::load(&inputs));
         *catalog = load.await.map_err(RoundError::Load)?;
     }
 
     let mut problems: Vec<_> = catalog.problems.iter().map(Failure::new).collect();
     let mut denials = 0;
-    let (first, others): (Vec<_>, Vec<_>) =
+    let (prerequisites, others): (Vec<_>, Vec<_>) =
         due(catalog, &record, managed).into_iter().partition(|it| it.is_prerequisite());
     let mut applier = Applier { client, catalog, managed, record: &mut record, visited: BTreeSet::new() };
     // Objects in a denied Namespace, or of a denied CRD, fail with other errors.
-    let mut lacks_prerequisite = false;
-    for definition in first.into_iter().chain(others) {
+    let mut is_prerequisite_denied = false;
+    for definition in prerequisites.into_iter().chain(others) {
         if let Err(why) = applier.apply(definition).await {
-            lacks_prerequisite |= why.is_denial() && definition.is_prerequisite();
-            denials += usize::from(why.is_denial() || lacks_prerequisite);
+            if why.is_denial() && definition.is_prerequisite() {
+                is_prerequisite_denied = true;
+            }
+            if why.is_denial() || is_prerequisite_denied {
+                denials += 1;
+            }
             let message = format!("manifest {}, line {}: {why}", definition.origin.file, definition.line);
             problems.push(Failure::caused_by(&why, message));
         }
@@ -245,11 +243,7 @@ async fn round(
         record.retain(|hash, _| present.contains(hash));
     }
 
-    // Free the bodies that the next round does not need.
-    let needed = needed_names(catalog, &record, managed);
-    for definition in catalog.definitions.iter_mut().filter(|it| !needed.contains(&it.name)) {
-        definition.body = String::new();
-    }
+    free_bodies(catalog, &record, managed);
 
     if record != stored {
         let secret = json!({
@@ -257,7 +251,9 @@ async fn round(
             "data": { "applied": STANDARD.encode(json!(record).to_string()) },
         });
         if let Err(error) = send(client, &record_path(), secret.to_string()).await {
-            denials += usize::from(is_denial(&error));
+            if is_denial(&error) {
+                denials += 1;
+            }
             problems.push(Failure::of(&failed("write the record of applied manifests", error)));
             *unrecorded = Some(record);
         }
@@ -286,6 +282,20 @@ fn due<'a>(catalog: &'a Catalog, record: &Record, managed: &[Desired]) -> Vec<&'
 /// Returns the names of the objects whose bodies a round needs.
 fn needed_names(catalog: &Catalog, record: &Record, managed: &[Desired]) -> BTreeSet<String> {
     due(catalog, record, managed).into_iter().map(|it| it.name.clone()).collect()
+}
+
+/// Returns whether an earlier round has freed a body that this one needs.
+fn lacks_needed_body(catalog: &Catalog, record: &Record, managed: &[Desired]) -> bool {
+    let needed = needed_names(catalog, record, managed);
+    catalog.definitions.iter().any(|it| it.body.is_empty() && needed.contains(&it.name))
+}
+
+/// Frees the bodies that the next round does not need.
+fn free_bodies(catalog: &mut Catalog, record: &Record, managed: &[Desired]) {
+    let needed = needed_names(catalog, record, managed);
+    for definition in catalog.definitions.iter_mut().filter(|it| !needed.contains(&it.name)) {
+        definition.body = String::new();
+    }
 }
 
 fn record_path() -> String {
@@ -345,45 +355,32 @@ impl Applier<'_> {
         let body = document::combine(&parts)?;
         let is_secret = kind == "Secret" || parts.iter().any(|it| it.origin.is_secret);
 
-        // A manifest may add to the object of an enabled add-on, but not set fields that the
-        // reconciler would revert.
-        let managed = definition.find_in(self.managed);
-        let mut is_applied = recorded == current;
-        if let Some(enabled) = managed
-            && enabled.exists
-        {
-            let conflicts = match with_timeout(reconcile::conflicts(client, enabled, &body)).await {
-                Ok(conflicts) => conflicts,
-                // Nothing needs a write, so a webhook that is down must not make the object fail.
-                Err(_) if is_applied => return Ok(()),
-                Err(error) => return Err(rejected(&action, error, is_secret)),
-            };
-            if !conflicts.reverted.is_empty() {
-                self.record.retain(|_, it| *it != object);
-                let fields = one_line(&conflicts.reverted.join(", "));
-                return Err(ApplyError::Managed { fields, kind: kind.clone(), name: name.clone() });
-            }
-
-            // A cluster-bootstrap without this manifest removes its fields, for example the old Pod
-            // during a rollout. The manifest must then be applied again.
-            if is_applied && !conflicts.with_tenant {
-                let is_removed = reconcile::is_released(client, enabled, MANIFESTS_MANAGER);
-                is_applied = !with_timeout(is_removed).await.map_err(failure)?;
-            }
-        }
-
-        // The manifest takes over the object of a disabled add-on, which then gives up its own fields.
+        let is_recorded = recorded == current;
         let mut replaced = None;
-        if let Some(disabled) = managed
-            && !disabled.exists
-        {
-            let is_released = reconcile::is_released(client, disabled, FIELD_MANAGER);
-            if !with_timeout(is_released).await.map_err(failure)? {
-                replaced = Some(disabled);
+        match definition.find_in(self.managed) {
+            Some(enabled) if enabled.exists => {
+                match compare_with_add_on(client, enabled, &body, is_recorded, &action, is_secret).await? {
+                    Addition::Applied => return Ok(()),
+                    Addition::Due => {}
+                    Addition::Conflicts(reverted) => {
+                        self.record.retain(|_, it| *it != object);
+                        let fields = one_line(&reverted.join(", "));
+                        return Err(ApplyError::Managed { fields, kind: kind.clone(), name: name.clone() });
+                    }
+                }
             }
-        }
-        if is_applied && replaced.is_none() {
-            return Ok(());
+            // The manifest takes over the object of a disabled add-on, which then gives up its fields.
+            Some(disabled) => {
+                let lookup = reconcile::is_released(client, disabled, FIELD_MANAGER);
+                let is_released = with_timeout(lookup).await.map_err(failure)?;
+                if !is_released {
+                    replaced = Some(disabled);
+                } else if is_recorded {
+                    return Ok(());
+                }
+            }
+            None if is_recorded => return Ok(()),
+            None => {}
         }
 
         let namespace = if is_namespaced { definition.namespace.as_str() } else { "" };
@@ -400,6 +397,48 @@ impl Applier<'_> {
         self.record.extend(current.into_iter().map(|hash| (hash.clone(), object.clone())));
         Ok(())
     }
+}
+
+/// The state of a manifest that adds to the object of an enabled add-on.
+enum Addition {
+    Applied,
+    Due,
+    /// The manifest sets these fields, which the reconciler would revert.
+    Conflicts(Vec<String>),
+}
+
+/// Compares a manifest's `body` with the object of an enabled add-on. `is_recorded` says whether the
+/// record has that body as applied.
+async fn compare_with_add_on(
+    client: &Client,
+    add_on: &Desired,
+    body: &str,
+    is_recorded: bool,
+    action: &str,
+    is_secret: bool,
+) -> Result<Addition, ApplyError> {
+    let conflicts = match with_timeout(reconcile::conflicts(client, add_on, body)).await {
+        Ok(conflicts) => conflicts,
+        // Nothing needs a write, so a webhook that is down must not make the object fail.
+        Err(_) if is_recorded => return Ok(Addition::Applied),
+        Err(error) => return Err(rejected(action, error, is_secret)),
+    };
+    if !conflicts.reverted.is_empty() {
+        return Ok(Addition::Conflicts(conflicts.reverted));
+    }
+    if !is_recorded {
+        return Ok(Addition::Due);
+    }
+    // Another apply would overwrite the tenant's edit.
+    if conflicts.with_tenant {
+        return Ok(Addition::Applied);
+    }
+
+    // A cluster-bootstrap without this manifest removes its fields, for example the old Pod during a
+    // rollout. The manifest must then be applied again.
+    let lookup = reconcile::is_released(client, add_on, MANIFESTS_MANAGER);
+    let is_removed = with_timeout(lookup).await.map_err(|error| failed(action, error))?;
+    Ok(if is_removed { Addition::Due } else { Addition::Applied })
 }
 
 /// Returns the hashes of the texts with which an object was last applied.

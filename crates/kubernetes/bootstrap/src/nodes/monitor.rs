@@ -66,6 +66,40 @@ enum NotApproved {
     Policy(Objection),
 }
 
+/// Where the watch of the requests starts after a pass.
+struct WatchStart {
+    client: Client,
+    resource_version: String,
+}
+
+/// The result of one list of Nodes.
+struct ListedNodes {
+    nodes: Vec<Node>,
+    /// The epoch of etcd's data in which they were listed.
+    epoch: u64,
+}
+
+/// The Nodes of one group that are not ready.
+#[derive(Default)]
+struct UnreadyNodes {
+    count: usize,
+    first_message: Option<String>,
+}
+
+impl UnreadyNodes {
+    fn add(&mut self, name: &str, message: &str) {
+        self.count += 1;
+        if self.first_message.is_none() {
+            let message = quoted(&format!("{message:.200}"));
+            self.first_message = Some(format!("Node {name} is not ready: {message}"));
+        }
+    }
+
+    fn summary(&self) -> String {
+        first_of(self.first_message.as_slice(), self.count)
+    }
+}
+
 pub(crate) struct NodeMonitor<'a> {
     support: &'a NodeSupport,
     shared: &'a Shared,
@@ -110,17 +144,8 @@ impl<'a> NodeMonitor<'a> {
                 pause = pause.min(MAX_PAUSE / 4);
             }
 
-            // After a failed pass or watch, this never resolves, so a failure cannot end the pause.
-            let request_changed = async {
-                if let Ok((client, version)) = &passed
-                    && bounded::next_change(client, REQUESTS, WatchParams::default(), version).await.is_ok()
-                {
-                    return;
-                }
-                std::future::pending::<()>().await;
-            };
             pause = tokio::select! {
-                () = request_changed => MIN_PAUSE,
+                () = until_request_changes(passed.as_ref().ok()) => MIN_PAUSE,
                 () = self.shared.changed.notified() => MIN_PAUSE,
                 () = sleep(pause) => MAX_PAUSE.min(pause * 2),
             };
@@ -136,8 +161,8 @@ impl<'a> NodeMonitor<'a> {
         registry.problem(tunnel_webhooks::CHECK, None);
     }
 
-    /// Returns the client, and the resource version from which to watch the requests.
-    async fn pass(&mut self) -> Result<(Client, String), PassError> {
+    /// Checks all Nodes and a sample of the pending requests once.
+    async fn pass(&mut self) -> Result<WatchStart, PassError> {
         let NodeSupport { registry, settings, .. } = self.support;
         let bundle = self.support.bundle()?;
         let authorities = bundle_fingerprints(bundle.as_bytes()).unwrap_or_default();
@@ -148,7 +173,8 @@ impl<'a> NodeMonitor<'a> {
         let is_published = *self.shared.published_bundle.borrow() == bundle;
 
         let mut sample = Sample::default();
-        let version = list(&client, SERVING_SIGNER, Sample::fields(), &mut |it| sample.add(it)).await?;
+        let resource_version =
+            list(&client, SERVING_SIGNER, Sample::fields(), &mut |it| sample.add(it)).await?;
         // With approval turned off, no request is checked or reported. The list only starts the
         // watch.
         if !settings.nodes.serving_certificates.approve {
@@ -157,8 +183,8 @@ impl<'a> NodeMonitor<'a> {
         let all_pending = sample.count;
         let pending = sample.parse();
 
-        let (nodes, epoch) = self.list_nodes(&client, &pending).await?;
-        let mut events = self.check_versions(&nodes);
+        let ListedNodes { nodes, epoch } = self.list_and_report_nodes(&client, &pending).await?;
+        let mut events = self.report_versions(&nodes);
         let mut problems = self.approve_requests(&client, &pending, &nodes, &mut events).await;
 
         let mut on_old_ca: Vec<&Node> = Vec::new();
@@ -185,7 +211,7 @@ impl<'a> NodeMonitor<'a> {
         checks::KUBELET_CERTIFICATES.report_failure(registry, summary);
 
         self.create_events(&client, events).await;
-        Ok((client, version))
+        Ok(WatchStart { client, resource_version })
     }
 
     /// Approves the requests that the policy allows, and adds an Event for each other one. Returns why
@@ -198,7 +224,7 @@ impl<'a> NodeMonitor<'a> {
         events: &mut Vec<Warning>,
     ) -> Vec<Failure> {
         let mut problems = Vec::new();
-        for (object, request) in pending {
+        for Pending { object, request } in pending {
             let checked = match request {
                 Ok(request) => self.check(request, nodes),
                 Err(invalid) => Err(NotApproved::Invalid(*invalid)),
@@ -217,27 +243,24 @@ impl<'a> NodeMonitor<'a> {
         problems
     }
 
-    /// Reports the Nodes' readiness. Returns them with only the addresses that matter to `pending`, and
-    /// the epoch of the list.
-    async fn list_nodes(
+    /// Reports the Nodes' readiness. Returns them with only the addresses that matter to `pending`.
+    async fn list_and_report_nodes(
         &self,
         client: &Client,
         pending: &[Pending],
-    ) -> Result<(Vec<Node>, u64), node::ListError> {
+    ) -> Result<ListedNodes, node::ListError> {
         let now = time::OffsetDateTime::now_utc();
         let mut nodes = Vec::new();
         let mut claims = Claims::new(pending);
-        let mut first_unready = None;
-        let mut first_joining = None;
+        let mut joining = UnreadyNodes::default();
+        let mut settled = UnreadyNodes::default();
         let mut add = |mut node: Node| {
-            claims.reduce(&mut node, pending);
+            claims.drop_unneeded_addresses(&mut node, pending);
             // Only two messages are reported, so the Nodes need not hold theirs in memory.
             let message = std::mem::take(&mut node.message);
             if !node.ready {
-                let first = if node.is_new(now) { &mut first_joining } else { &mut first_unready };
-                first.get_or_insert_with(|| {
-                    format!("Node {} is not ready: {}", node.name, quoted(&format!("{message:.200}")))
-                });
+                let group = if node.is_new(now) { &mut joining } else { &mut settled };
+                group.add(&node.name, &message);
             }
             nodes.push(node);
         };
@@ -246,16 +269,15 @@ impl<'a> NodeMonitor<'a> {
         let total = nodes.len();
         let ready = nodes.iter().filter(|node| node.ready).count();
         let new = nodes.iter().filter(|node| node.is_new(now)).count();
-        let joining = nodes.iter().filter(|node| node.is_new(now) && !node.ready).count();
 
         let registry = &self.support.registry;
         registry.signal(|signals| {
             signals.nodes = Some(NodeCount { ready, total });
             signals.new_nodes = new;
         });
-        checks::NEW_NODES.report(registry, &first_of(first_joining.as_slice(), joining));
-        checks::NODES.report(registry, &first_of(first_unready.as_slice(), total - ready - joining));
-        Ok((nodes, inventory::epoch(&version)))
+        checks::NEW_NODES.report(registry, &joining.summary());
+        checks::NODES.report(registry, &settled.summary());
+        Ok(ListedNodes { nodes, epoch: inventory::epoch(&version) })
     }
 
     /// Checks a request against the policy for serving certificates.
@@ -273,7 +295,7 @@ impl<'a> NodeMonitor<'a> {
 
     /// Reports kubelets that are newer than the control plane, and returns the Events for their
     /// Nodes. Neither kubeadm nor the API server stops a kubelet that is one minor version ahead.
-    fn check_versions(&self, nodes: &[Node]) -> Vec<Warning> {
+    fn report_versions(&self, nodes: &[Node]) -> Vec<Warning> {
         let Some(version) = self.shared.version.get() else { return Vec::new() };
         let message = |nodes: &str| {
             format!("the kubelet on {nodes} is newer than the control plane, which is unsupported")
@@ -298,11 +320,26 @@ impl<'a> NodeMonitor<'a> {
     async fn create_events(&mut self, client: &Client, warnings: Vec<Warning>) {
         let before = std::mem::take(&mut self.reported);
         for warning in warnings {
-            if before.contains(&warning.name()) || warning.publish(client).await {
+            let mut is_published = before.contains(&warning.name());
+            if !is_published {
+                is_published = warning.publish(client).await;
+            }
+            if is_published {
                 self.reported.insert(warning.name());
             }
         }
     }
+}
+
+/// Resolves when a request changes. After a failed pass or watch it never resolves, so that a failure
+/// cannot end the pause.
+async fn until_request_changes(start: Option<&WatchStart>) {
+    if let Some(WatchStart { client, resource_version }) = start
+        && bounded::next_change(client, REQUESTS, WatchParams::default(), resource_version).await.is_ok()
+    {
+        return;
+    }
+    std::future::pending::<()>().await;
 }
 
 /// Marks the nodes that have joined again with `new_ca`, and removes them from `on_old_ca`. A node

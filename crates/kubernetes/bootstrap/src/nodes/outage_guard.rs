@@ -21,7 +21,7 @@ use net::tls::TlsError;
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use self::planner::{Lease, Planner, TaintChange};
+use self::planner::{Lease, MIN_NODES, Planner, TaintChange};
 use super::node::{self, MAX_NODES, Node};
 use super::support::{NodeSupport, Shared};
 use crate::bounded::{self, Projected, Projection, Query, RequestError, failed};
@@ -102,10 +102,13 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
 
     // A duration of zero turns the guard off. Only its earlier taints are left to remove.
     if support.settings.nodes.outage_guard.0.is_zero() {
-        while !matches!(timeout(POLL_TIMEOUT, guard.remove_taints()).await, Ok(Ok(true))) {
+        loop {
+            let result = timeout(POLL_TIMEOUT, guard.remove_taints()).await;
+            if matches!(result, Ok(Ok(()))) && guard.tainted.is_empty() {
+                return;
+            }
             sleep(IDLE_INTERVAL).await;
         }
-        return;
     }
 
     loop {
@@ -113,9 +116,10 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
         let result = timeout(POLL_TIMEOUT, guard.poll()).await.unwrap_or(Err(PollError::Timeout));
 
         // While the API server starts, the reconcile loop already reports that it does not respond.
-        let is_reported = guard.observed > began || began.elapsed() > IDLE_INTERVAL;
+        let has_read_leases = guard.observed > began;
+        let is_past_startup = has_read_leases || began.elapsed() > IDLE_INTERVAL;
         let failure = match &result {
-            Err(error) if is_reported => Some(Failure::of(error).context("the outage guard fails")),
+            Err(error) if is_past_startup => Some(Failure::of(error).context("the outage guard fails")),
             _ => None,
         };
         checks::OUTAGE_GUARD.report_failure(&support.registry, failure);
@@ -140,7 +144,7 @@ impl Guard<'_> {
     async fn poll(&mut self) -> Result<Duration, PollError> {
         let client = &self.support.client(None)?;
         let leases = list_leases(client).await?;
-        let interval = if leases.len() < 2 { IDLE_INTERVAL } else { POLL_INTERVAL };
+        let interval = if leases.len() < MIN_NODES { IDLE_INTERVAL } else { POLL_INTERVAL };
         let previous = std::mem::replace(&mut self.observed, Instant::now());
         self.planner.observe(leases, previous.elapsed());
 
@@ -159,9 +163,7 @@ impl Guard<'_> {
         }
         self.support.registry.signal(|it| it.node_outage = outage);
 
-        let writes = stream::iter(renewals).map(|(name, lease)| renew(client, name, lease));
-        let written =
-            writes.buffer_unordered(CONCURRENT_WRITES).fold(Ok(()), async |all, one| all.and(one)).await;
+        let written = renew_all(client, renewals).await;
         if written.is_err() {
             self.planner.retry();
         }
@@ -215,8 +217,12 @@ impl Guard<'_> {
 
         while let Some((result, name, is_tainted)) = writes.next().await {
             match result {
-                Ok(true) if is_tainted => _ = self.tainted.insert(name),
-                Ok(true) => _ = self.tainted.remove(&name),
+                Ok(true) if is_tainted => {
+                    self.tainted.insert(name);
+                }
+                Ok(true) => {
+                    self.tainted.remove(&name);
+                }
                 // The Node has changed meanwhile. The next poll tries again.
                 Ok(false) => {}
                 Err(error) => tracing::debug!("{error}"),
@@ -224,12 +230,12 @@ impl Guard<'_> {
         }
     }
 
-    /// Removes the taints from before the guard was turned off. Returns whether none is left.
-    async fn remove_taints(&mut self) -> Result<bool, PollError> {
+    /// Removes the taints from before the guard was turned off. Those that remain stay in `tainted`.
+    async fn remove_taints(&mut self) -> Result<(), PollError> {
         let client = &self.support.client(None)?;
         self.refresh_nodes(client).await?;
         self.update_taints(client).await;
-        Ok(self.tainted.is_empty())
+        Ok(())
     }
 
     /// Updates `ready` and `tainted`. Nodes are much larger than Leases, so they are read only at
@@ -313,6 +319,18 @@ fn parse(object: &Projected, now: Timestamp) -> Option<Lease> {
         address_worked: guarded_for.is_some()
             && object.value["metadata"]["annotations"][ADDRESS_WORKED] == "true",
     })
+}
+
+/// Renews all Leases, even if some fail. Returns the first failure.
+async fn renew_all(client: &Client, renewals: Vec<(&str, &Lease)>) -> Result<(), RequestError> {
+    let writes = stream::iter(renewals).map(|(name, lease)| renew(client, name, lease));
+    let mut results = writes.buffer_unordered(CONCURRENT_WRITES);
+
+    let mut outcome = Ok(());
+    while let Some(result) = results.next().await {
+        outcome = outcome.and(result);
+    }
+    outcome
 }
 
 /// Renews a node's Lease by one microsecond. Every write must advance `renewTime`. After any other

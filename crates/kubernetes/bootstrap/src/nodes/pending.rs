@@ -34,8 +34,12 @@ pub(super) struct Sample {
     pub(super) count: usize,
 }
 
-/// A request's object, and its content or the reason why it has none.
-pub(super) type Pending = (Projected, Result<Request, InvalidRequest>);
+/// A request in the sample.
+pub(super) struct Pending {
+    pub(super) object: Projected,
+    /// The parsed content of `object`.
+    pub(super) request: Result<Request, InvalidRequest>,
+}
 
 /// The names and addresses that the pending requests ask for. The policy needs no other address of
 /// a Node, so the others need not stay in memory.
@@ -87,15 +91,15 @@ impl Sample {
                 break;
             }
 
-            let request = content(&object);
+            let request = parse_request(&object);
             names += request.as_ref().map_or(0, |it| it.content.names.len());
-            pending.push((object, request));
+            pending.push(Pending { object, request });
         }
         pending
     }
 }
 
-fn content(object: &Projected) -> Result<Request, InvalidRequest> {
+fn parse_request(object: &Projected) -> Result<Request, InvalidRequest> {
     if !object.is_complete {
         return Err(InvalidRequest::TooLarge);
     }
@@ -115,7 +119,7 @@ fn content(object: &Projected) -> Result<Request, InvalidRequest> {
 impl Claims {
     pub(super) fn new(pending: &[Pending]) -> Self {
         let mut claims = BTreeMap::<_, Claim>::new();
-        for (index, (_, request)) in pending.iter().enumerate() {
+        for (index, Pending { request, .. }) in pending.iter().enumerate() {
             for name in request.iter().flat_map(|it| &it.content.names) {
                 claims.entry(normalized(&name.to_string())).or_default().requests.push(index);
             }
@@ -127,14 +131,16 @@ impl Claims {
     /// with the node that requests it, and with the first two ready nodes that list it. At least
     /// one of those two is not the requester, which is enough to show that another node has the
     /// address.
-    pub(super) fn reduce(&mut self, node: &mut Node, pending: &[Pending]) {
+    pub(super) fn drop_unneeded_addresses(&mut self, node: &mut Node, pending: &[Pending]) {
         let user = format!("{NODE_USER_PREFIX}{}", node.name);
         let addresses: BTreeSet<String> = node.addresses.iter().map(|it| normalized(it)).collect();
 
         let mut kept = Vec::new();
         for address in addresses {
             let Some(claim) = self.0.get_mut(&address) else { continue };
-            claim.ready_nodes += usize::from(node.ready);
+            if node.ready {
+                claim.ready_nodes += 1;
+            }
 
             let is_witness = node.ready && claim.ready_nodes <= 2;
             if is_witness || claim.is_made_by(&user, pending) {
@@ -147,10 +153,9 @@ impl Claims {
 
 impl Claim {
     fn is_made_by(&self, user: &str, pending: &[Pending]) -> bool {
-        self.requests.iter().any(|index| {
-            let (_, request) = &pending[*index];
-            request.as_ref().is_ok_and(|request| request.user == user)
-        })
+        self.requests
+            .iter()
+            .any(|index| pending[*index].request.as_ref().is_ok_and(|request| request.user == user))
     }
 }
 
@@ -166,7 +171,7 @@ mod tests {
             let value = json!({"metadata": {"resourceVersion": version.to_string()}, "spec": {"username": user.to_string()}});
             sample.add(Projected { value, is_complete: true });
         }
-        sample.parse().iter().map(|(it, _)| it.text("/metadata/resourceVersion").to_owned()).collect()
+        sample.parse().iter().map(|it| it.object.text("/metadata/resourceVersion").to_owned()).collect()
     }
 
     #[test]

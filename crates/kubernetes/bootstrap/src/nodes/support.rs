@@ -13,7 +13,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::Fuse;
 use k8s_openapi::apimachinery::pkg::version::Info;
 use net::failure::Failure;
-use net::health::StatusRegistry;
+use net::health::{Problem, StatusRegistry};
 use net::management_api::ManagementApi;
 use net::tls::{TlsError, TlsFiles, kubernetes_client, watching_client};
 use pki_certificates::fingerprints_without_parents;
@@ -267,7 +267,7 @@ impl NodeSupport {
                 shared.objects.replace(state.objects.clone());
                 shared.object_rounds.update(|rounds| rounds + 1);
             }
-            self.check_addons(shared, &mut state).await;
+            self.report_addons(shared, &mut state).await;
 
             if let Some(watches) = state.drift.take() {
                 object_changed.set(watches.wait(&reconciler).fuse());
@@ -284,22 +284,15 @@ impl NodeSupport {
 
     /// Reports add-ons that are not ready, and webhooks that can block the agents. The node monitor
     /// clears these problems while there are no nodes.
-    async fn check_addons(&self, shared: &Shared, state: &mut RoundState) {
+    async fn report_addons(&self, shared: &Shared, state: &mut RoundState) {
         if !self.are_addons_due(state) {
             return;
         }
 
         let signals = self.registry.document().signals;
         let check = async { Ok(addon_health::check(&self.client(None)?, &state.objects, &signals).await?) };
-        let result = with_timeout(check).await;
-        let webhooks = with_timeout(Box::pin(async {
-            let client = self.client(None)?;
-            // An unknown version counts as an old one, for which more requests are checked.
-            let minor = shared.version.get().map_or(0, Release::minor);
-            let found = tunnel_webhooks::check(&client, &state.objects, minor).await;
-            Ok(found.map_err(|error| failed("check the admission webhooks", error))?)
-        }))
-        .await;
+        let health = with_timeout(check).await;
+        let webhooks = with_timeout(Box::pin(self.find_blocking_webhook(shared, &state.objects))).await;
 
         // The last node can leave during the check.
         if !self.has_nodes() {
@@ -310,9 +303,9 @@ impl NodeSupport {
             Err(why) => tracing::warn!(error = error_chain(&why), "cannot check the webhooks"),
         }
 
-        let is_ready = result.as_ref().is_ok_and(|unready| *unready == Unready::default());
+        let is_ready = health.as_ref().is_ok_and(|unready| *unready == Unready::default());
         state.addons_due = Some(Instant::now() + if is_ready { READY_INTERVAL } else { UNREADY_INTERVAL });
-        match result {
+        match health {
             Ok(Unready { dns, others, starting }) => {
                 checks::NEW_ADDONS.report(&self.registry, &starting.join("; "));
                 checks::DNS.report(&self.registry, &dns);
@@ -320,6 +313,19 @@ impl NodeSupport {
             }
             Err(failure) => checks::ADDONS.report_failure(&self.registry, Some(Failure::of(&failure))),
         }
+    }
+
+    /// Returns the problem of a webhook that can block the agents among `objects`.
+    async fn find_blocking_webhook(
+        &self,
+        shared: &Shared,
+        objects: &[Desired],
+    ) -> Result<Option<Problem>, RoundError> {
+        let client = self.client(None)?;
+        // An unknown version counts as an old one, for which more requests are checked.
+        let minor = shared.version.get().map_or(0, Release::minor);
+        let found = tunnel_webhooks::check(&client, objects, minor).await;
+        Ok(found.map_err(|error| failed("check the admission webhooks", error))?)
     }
 
     fn are_addons_due(&self, state: &RoundState) -> bool {
@@ -351,47 +357,33 @@ impl NodeSupport {
         }
 
         // An unusable address fails the round only at its end, so that the other objects are applied.
-        let join_address = with_timeout(self.join_address(state)).await;
+        let join_address = with_timeout(self.verify_join_address(state)).await;
         shared.set_join_address(state.verified_address.as_ref());
         let tunnel_address = self.tunnel.address();
         self.update_pod_bundle_hash(state).await?;
-        self.check_dns_budget(state).await;
+        self.update_dns_budget(state).await;
 
         let gates = self.withhold_unknown_gates(version, state).await;
 
         // An address that has failed counts as unknown here, which leaves its objects alone.
-        let inputs = NodeObjects {
-            cluster_name: &self.cluster_name,
-            network: &self.network,
-            settings: &self.settings,
-            version,
-            bundle: &state.bundle,
-            pod_bundle_hash: state.pod_bundle_hash.clone(),
-            join_address: join_address.as_ref().cloned().unwrap_or_default(),
-            dns_budget_blocks: state.dns_budget_blocks,
-            tunnel: self.tunnel.is_configured(),
-            tunnel_address: tunnel_address.clone().unwrap_or_default(),
-        };
-        let has_cluster_info = inputs.join_address.is_some();
-        let variables = Some(Variables {
+        let variables = Variables {
             version,
             bundle: state.bundle.clone(),
             pod_bundle_hash: state.pod_bundle_hash.clone(),
-            join_address: inputs.join_address.clone(),
-            tunnel_address: inputs.tunnel_address.clone(),
+            join_address: join_address.as_ref().cloned().unwrap_or_default(),
+            tunnel_address: tunnel_address.clone().unwrap_or_default(),
             dns_budget_blocks: state.dns_budget_blocks,
             without_manifest: shared.without_manifest.borrow().clone(),
-        });
+        };
+        let has_cluster_info = variables.join_address.is_some();
 
-        if state.rendered_from != variables {
-            let mut objects = inputs.desired();
-            for object in objects.iter_mut().filter(|it| it.exists) {
-                object.has_no_manifest = self.settings.manifests.is_empty()
-                    || shared.without_manifest.borrow().contains(&object.path());
+        if state.rendered_from.as_ref() != Some(&variables) {
+            let objects = self.render(&variables);
+            if objects != state.objects {
+                state.is_applied = false;
             }
-            state.is_applied &= state.objects == objects;
             state.objects = objects;
-            state.rendered_from = variables;
+            state.rendered_from = Some(variables);
         }
 
         if !state.is_applied {
@@ -405,6 +397,29 @@ impl NodeSupport {
         join_address?;
         tunnel_address?;
         Ok(())
+    }
+
+    /// Builds the objects for nodes.
+    fn render(&self, variables: &Variables) -> Vec<Desired> {
+        let inputs = NodeObjects {
+            cluster_name: &self.cluster_name,
+            network: &self.network,
+            settings: &self.settings,
+            version: variables.version,
+            bundle: &variables.bundle,
+            pod_bundle_hash: variables.pod_bundle_hash.clone(),
+            join_address: variables.join_address.clone(),
+            dns_budget_blocks: variables.dns_budget_blocks,
+            tunnel: self.tunnel.is_configured(),
+            tunnel_address: variables.tunnel_address.clone(),
+        };
+
+        let mut objects = inputs.desired();
+        for object in objects.iter_mut().filter(|it| it.exists) {
+            object.has_no_manifest =
+                self.settings.manifests.is_empty() || variables.without_manifest.contains(&object.path());
+        }
+        objects
     }
 
     /// Keeps the objects with feature gates from being applied, unless `version` has all of the
@@ -435,7 +450,7 @@ impl NodeSupport {
 
     /// Records whether the disruption budget of CoreDNS would block an eviction. An eviction
     /// changes the Deployment's status, which causes a round and thus this check.
-    async fn check_dns_budget(&self, state: &mut RoundState) {
+    async fn update_dns_budget(&self, state: &mut RoundState) {
         let is_due = !state.is_applied || self.are_addons_due(state);
         if !is_due || !self.settings.addons.core_dns.enabled {
             return;
@@ -484,9 +499,9 @@ impl NodeSupport {
         Ok(self.client(None)?.apiserver_version().await.map_err(|error| failed("get /version", error))?)
     }
 
-    /// Returns the join address once an API server's certificate covers it. A wrong address would
-    /// reach every kube-proxy, and disconnect it.
-    async fn join_address(&self, state: &mut RoundState) -> Result<Option<HostPort>, RoundError> {
+    /// Returns the join address once an API server's certificate covers it, and notes that in `state`.
+    /// A wrong address would reach every kube-proxy, and disconnect it.
+    async fn verify_join_address(&self, state: &mut RoundState) -> Result<Option<HostPort>, RoundError> {
         let Some(address) = self.join.address()? else { return Ok(None) };
         if state.verified_address.as_ref() != Some(&address) {
             let host = address.host.to_string();

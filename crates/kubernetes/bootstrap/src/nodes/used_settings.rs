@@ -41,14 +41,7 @@ pub(super) fn used_settings(
         join_address.or(earlier_address)
     };
 
-    // A tenant can write the annotation, so only a configured or recorded address counts.
-    let address_of = |node: &Node| {
-        let address = node.api_address.as_deref().or(default_address)?;
-        let is_known = [join_address, earlier_address].contains(&Some(address))
-            || inputs.configured_addresses.contains(address)
-            || recorded.is_some_and(|settings| settings.addresses.contains(address));
-        is_known.then(|| address.to_owned())
-    };
+    let address_of = |node: &Node| known_address(node, default_address, recorded, inputs);
 
     let inventory = recorded.map(|settings| settings.inventory.clone()).unwrap_or_default();
     let inventory = next_inventory(inventory, nodes, inputs.epoch, inputs.forgets_missing, address_of);
@@ -75,6 +68,23 @@ pub(super) fn used_settings(
         join_address: default_address.map(str::to_owned),
         inventory,
     })
+}
+
+/// Returns the address in a Node's annotation, or else `default_address`. A tenant can write the
+/// annotation, so only a configured or recorded address counts.
+fn known_address(
+    node: &Node,
+    default_address: Option<&str>,
+    recorded: Option<&NodeSettings>,
+    inputs: &Inputs,
+) -> Option<String> {
+    let address = node.api_address.as_deref().or(default_address)?;
+    let is_configured =
+        inputs.join_address.as_deref() == Some(address) || inputs.configured_addresses.contains(address);
+    let is_recorded = recorded.is_some_and(|settings| {
+        settings.join_address.as_deref() == Some(address) || settings.addresses.contains(address)
+    });
+    (is_configured || is_recorded).then(|| address.to_owned())
 }
 
 /// Returns the smallest range that contains the Pod CIDRs of `nodes` and `retained` at one position of

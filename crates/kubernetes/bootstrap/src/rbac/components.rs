@@ -106,7 +106,9 @@ mod tests {
         let group = identities::administrators_group(2);
         let keys = etcd_planner::stored::KeySpace::default();
         let mut update = etcd_planner::recovery::CredentialUpdate::new(keys, Some(group), false);
-        assert!(update.keeps(b"/registry/clusterrolebindings/cluster-admin", b""));
+        let built_in = b"/registry/clusterrolebindings/cluster-admin";
+        update.observe(built_in, b"");
+        assert!(update.keeps(built_in));
         let mut written: Value = serde_json::from_str(&update.admin_binding(0).unwrap().1).unwrap();
         written["metadata"].as_object_mut().unwrap().retain(|key, _| key != "uid" && key != "managedFields");
         assert_eq!(written, administrators(2).body);

@@ -5,6 +5,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -251,9 +252,9 @@ impl Apiserver {
         Some(why)
     }
 
-    /// Checks that a child that was frozen may have clients again. The cluster ID is not polled
-    /// during sleep.
-    async fn check_thawed(&self, child: &Child) -> ProbeOutcome {
+    /// Passes if a child that was frozen may have clients again, and requests its replacement if it
+    /// is outdated. Updates etcd's cluster ID first, which is not polled during sleep.
+    async fn revalidate_after_thaw(&self, child: &Child) -> ProbeOutcome {
         if !child.was_frozen() {
             return ProbeOutcome::Passed;
         }
@@ -307,8 +308,24 @@ impl Apiserver {
         }
     }
 
+    /// Follows changes of the keys forever, and requests the replacement of an outdated frozen child.
+    async fn follow_keys_during_sleep(&self) -> Infallible {
+        // The old child has no clients, but its controllers write with the old keys until it exits.
+        while self.context.registry.document().pid.is_some() {
+            if let Some(child) = self.child()
+                && child.was_frozen()
+            {
+                self.config_files.refresh_or_report(&self.context.registry);
+                self.replace_if_outdated(&child);
+            }
+            self.context.registry.next_check(HIBERNATION_POLL_INTERVAL).await;
+        }
+        self.monitors.key_reload.follow(&self.config_files).await;
+        pending().await
+    }
+
     /// Renders the child's command line, and checks it against the binary.
-    async fn validated(&self) -> Result<Validated, PrepareError> {
+    async fn validate_command(&self) -> Result<Validated, PrepareError> {
         let flags = flags(&self.configuration, &self.etcd.quorum.endpoints, &self.context.paths);
         let extra_arguments = &self.context.child.extra_arguments;
         let all_extra_arguments =
@@ -333,13 +350,13 @@ impl Supervised for Apiserver {
         audit_policy::check(&self.context.child.extra_arguments)?;
         retry_while_disk_full(progress, || self.config_files.refresh(), RenderError::is_disk_full).await?;
 
-        let quorum = async {
+        let usable_etcd = async {
             if let Some(fence) = &self.checks.fence {
                 fence.until_open().await;
             }
             Ok(self.etcd.until_usable(progress).await)
         };
-        let (validated, cluster) = tokio::try_join!(self.validated(), quorum)?;
+        let (validated, cluster) = tokio::try_join!(self.validate_command(), usable_etcd)?;
         self.etcd.serving.set(Some(cluster));
 
         let version = validated.version;
@@ -382,7 +399,8 @@ impl Supervised for Apiserver {
         self.restart_if_etcd_was_replaced(&child);
 
         let probes = Rc::clone(child.probes.borrow_mut().get_or_insert_with(|| self.new_probes()));
-        let ((mut health, readyz), thawed) = tokio::join!(probes.poll(), Box::pin(self.check_thawed(&child)));
+        let ((mut health, readyz), thawed) =
+            tokio::join!(probes.poll(), Box::pin(self.revalidate_after_thaw(&child)));
         health.ready = thawed.and(health.ready);
 
         self.report_usable_etcd_members();
@@ -424,24 +442,9 @@ impl Supervised for Apiserver {
         let Some(hibernator) = &self.hibernator else { return pending().await };
         let freeze = self.child().and_then(|child| child.freeze.get());
 
-        // The old child has no clients, but its controllers write with the old keys until it exits.
-        let follow_keys = async {
-            while self.context.registry.document().pid.is_some() {
-                if let Some(child) = self.child()
-                    && child.was_frozen()
-                {
-                    self.config_files.refresh_or_report(&self.context.registry);
-                    self.replace_if_outdated(&child);
-                }
-                self.context.registry.next_check(HIBERNATION_POLL_INTERVAL).await;
-            }
-            self.monitors.key_reload.follow(&self.config_files).await;
-            pending().await
-        };
-
         tokio::select! {
             why = hibernator.until_wake(freeze) => why,
-            never = follow_keys => never,
+            never = self.follow_keys_during_sleep() => match never {},
         }
     }
 

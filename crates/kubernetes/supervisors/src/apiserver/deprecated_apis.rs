@@ -72,7 +72,10 @@ impl DeprecatedApis {
         let requested = Rc::clone(&self.requested);
         let task = tokio::task::spawn_local(async move {
             match scrape(&url, &identity, &[METRIC]).await {
-                Ok(lines) => registry.problem("deprecatedAPIs", in_use(&requested.borrow_mut().add(&lines))),
+                Ok(lines) => {
+                    requested.borrow_mut().add(&lines);
+                    registry.problem("deprecatedAPIs", in_use(&requested.borrow().describe()));
+                }
                 Err(error) => {
                     tracing::info!(
                         error = error_chain(&error),
@@ -109,14 +112,17 @@ struct Api {
 struct Requested(BTreeSet<Api>);
 
 impl Requested {
-    /// Adds the metric's lines, and returns the whole list as text.
-    fn add(&mut self, lines: &str) -> String {
-        self.0.extend(lines.lines().filter_map(api));
+    /// Adds the metric's lines.
+    fn add(&mut self, lines: &str) {
+        self.0.extend(lines.lines().filter_map(parse_api));
         // One entry beyond the limit shows that there are more.
         while self.0.len() > MAX_LISTED + 1 {
             self.0.pop_last();
         }
+    }
 
+    /// Returns the list as text, which is empty if no API was requested.
+    fn describe(&self) -> String {
         let mut listed: Vec<_> = self.0.iter().take(MAX_LISTED).map(|it| it.description.as_str()).collect();
         if self.0.len() > MAX_LISTED {
             listed.push("and more");
@@ -126,7 +132,7 @@ impl Requested {
 }
 
 /// Parses one series of [`METRIC`]. Returns `None` if it is malformed, or is not worth a warning.
-fn api(line: &str) -> Option<Api> {
+fn parse_api(line: &str) -> Option<Api> {
     let (labels, _value) = line.strip_prefix(METRIC)?.split_once('}')?;
     let name = match (label(labels, "group")?, label(labels, "version")?, label(labels, "resource")?) {
         // Kubernetes' own controllers use this API, so every cluster would have the warning.
@@ -163,14 +169,18 @@ mod tests {
     #[test]
     fn the_list_is_bounded_and_starts_with_the_next_removal() {
         let mut requested = Requested::default();
-        assert_eq!(requested.add(&line("", "endpoints", "")), "");
-        assert_eq!(requested.add(&line("", "componentstatuses", "")), "v1 componentstatuses");
-        assert_eq!(requested.add(""), "v1 componentstatuses", "a new child has no series yet");
+        requested.add(&line("", "endpoints", ""));
+        assert_eq!(requested.describe(), "");
+        requested.add(&line("", "componentstatuses", ""));
+        assert_eq!(requested.describe(), "v1 componentstatuses");
+        requested.add("");
+        assert_eq!(requested.describe(), "v1 componentstatuses", "a new child has no series yet");
 
         requested.add(&(line("y", "late", "1.100") + &line("z", "soon", "1.38")));
         let many: String = (0..500).map(|index| line("a", &index.to_string(), "")).collect();
+        requested.add(&many);
         assert_eq!(
-            requested.add(&many),
+            requested.describe(),
             "z/v1 soon (removed in 1.38), y/v1 late (removed in 1.100), a/v1 0, a/v1 1, a/v1 10, and more"
         );
         assert_eq!(requested.0.len(), MAX_LISTED + 1);

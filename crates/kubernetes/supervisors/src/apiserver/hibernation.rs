@@ -103,24 +103,30 @@ impl Hibernator {
     /// Resolves once all API servers are idle. From then on, clients are held.
     pub(crate) async fn until_sleep(&self, has_recorded_version: impl Fn() -> bool) -> Sleep {
         loop {
-            self.version_is_recorded.set(self.version_is_recorded.get() || has_recorded_version());
+            if !self.version_is_recorded.get() {
+                self.version_is_recorded.set(has_recorded_version());
+            }
 
             // CronJobs are counted before this replica first reports that it is idle, because the
             // controllers stop as soon as all replicas do.
-            let becomes_idle = self.need().is_none() && !self.registry.document().signals.idle;
+            let need = self.observe_need();
+            let becomes_idle = need.is_none() && !self.registry.document().signals.idle;
             if becomes_idle {
-                self.check_cron_jobs().await;
+                self.observe_cron_jobs().await;
             }
 
-            let all_are_idle = self.report() && self.replicas.activity().await == Activity::Idle;
+            let is_idle = self.publish_idleness();
+            let all_are_idle = is_idle && self.replicas.activity().await == Activity::Idle;
             if all_are_idle {
                 // A client of another replica may have created a CronJob since.
-                self.check_cron_jobs().await;
+                self.observe_cron_jobs().await;
             }
 
             // A client may have arrived meanwhile. Nothing awaits from here until the gate closes.
-            self.report();
-            if self.idleness.borrow_mut().may_sleep(self.began.elapsed(), all_are_idle) {
+            self.publish_idleness();
+            let now = self.began.elapsed();
+            self.idleness.borrow_mut().observe_replicas(now, all_are_idle);
+            if self.idleness.borrow().may_sleep(now) {
                 self.gate.close();
                 let freeze = self.idleness.borrow_mut().fall_asleep(self.began.elapsed(), self.freeze_for);
                 return Sleep {
@@ -143,34 +149,36 @@ impl Hibernator {
         };
         let has_work = || false;
         let why = tokio::select! {
-            () = self.gate.until_used() => self.last_client(),
+            () = self.gate.until_used() => self.describe_last_client(),
             why = self.replicas.until_wake(has_work) => why,
             true = is_still_frozen => return "the freeze has reached its time limit".to_owned(),
         };
 
-        self.last_unready.set(self.began.elapsed());
-        self.idleness.borrow_mut().busy(self.last_unready.get());
+        let now = self.began.elapsed();
+        self.last_unready.set(now);
+        self.idleness.borrow_mut().record_need(now);
         self.registry.detail(HIBERNATION_DETAIL, &why);
         self.registry.signal(|it| it.idle = false);
         why
     }
 
-    /// Publishes whether this replica is idle, or why it is not. Returns whether it is idle.
-    fn report(&self) -> bool {
-        let need = self.need();
+    /// Observes and publishes whether this replica is idle, or why it is not. Returns whether it is.
+    fn publish_idleness(&self) -> bool {
+        let need = self.observe_need();
         self.registry.detail(HIBERNATION_DETAIL, need.as_deref().unwrap_or_default());
         self.registry.signal(|it| it.idle = need.is_none());
         need.is_none()
     }
 
-    async fn check_cron_jobs(&self) {
+    /// Records a need if `CronJobs` prevent sleep.
+    async fn observe_cron_jobs(&self) {
         if let Some(reason) = self.cron_jobs.reason_to_stay_awake().await {
             self.last_cron_jobs.replace(Need { at: self.began.elapsed(), reason });
         }
     }
 
     /// Records the latest need for this replica. Returns its reason, or `None` if the replica is idle.
-    fn need(&self) -> Option<String> {
+    fn observe_need(&self) -> Option<String> {
         let now = self.began.elapsed();
         let status = self.registry.document();
 
@@ -186,7 +194,7 @@ impl Hibernator {
             None => self.past_need(now),
         };
         let mut idleness = self.idleness.borrow_mut();
-        idleness.busy(need.at);
+        idleness.record_need(need.at);
         if idleness.is_idle(now) { None } else { Some(need.reason) }
     }
 
@@ -194,7 +202,7 @@ impl Hibernator {
     fn current_need(&self, status: &StatusDocument) -> Option<String> {
         let clients = self.gate.clients();
         if clients.connections > 0 {
-            Some(format!("open connections: {}; {}", clients.connections, self.last_client()))
+            Some(format!("open connections: {}; {}", clients.connections, self.describe_last_client()))
         } else if clients.any() {
             Some("another component needs it for a start or a rotation".to_owned())
         } else if status.signals.scans_for_old_key {
@@ -217,14 +225,14 @@ impl Hibernator {
         if cron_jobs.at > last_used.max(last_unready) {
             cron_jobs
         } else if last_used > last_unready {
-            Need { at: last_used, reason: self.last_client() }
+            Need { at: last_used, reason: self.describe_last_client() }
         } else {
             let seconds = now.saturating_sub(last_unready).as_secs();
             Need { at: last_unready, reason: format!("the last start or failed probe was {seconds}s ago") }
         }
     }
 
-    fn last_client(&self) -> String {
+    fn describe_last_client(&self) -> String {
         match self.gate.clients().last {
             Some((address, at)) => format!("the last client was {address}, {}s ago", at.elapsed().as_secs()),
             None => "no client has connected yet".to_owned(),

@@ -51,18 +51,28 @@ fn spawn(listener: std::net::TcpListener, files: TlsFiles, target: SocketAddr) -
     let stop = CancellationToken::new();
     let guard = stop.clone().drop_guard();
 
-    let run = move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let serving = stop.run_until_cancelled(serve(listener, files, target));
-        LocalSet::new().block_on(&runtime, serving).transpose()
-    };
-
     std::thread::Builder::new().name("node-proxy".to_owned()).spawn(move || {
-        if let Err(error) = run() {
+        if let Err(error) = block_on_proxy(listener, files, target, &stop) {
             tracing::error!(%error, "cannot serve the proxies on nodes; delete this Pod");
         }
     })?;
     Ok(guard)
+}
+
+/// Runs the proxy on the current thread until `stop` is canceled.
+fn block_on_proxy(
+    listener: std::net::TcpListener,
+    files: TlsFiles,
+    target: SocketAddr,
+    stop: &CancellationToken,
+) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let serving = stop.run_until_cancelled(serve(listener, files, target));
+    match LocalSet::new().block_on(&runtime, serving) {
+        Some(Err(error)) => Err(error),
+        Some(Ok(never)) => match never {},
+        None => Ok(()),
+    }
 }
 
 /// Removes the outer TLS layer of each connection, and relays its content to `target`.
@@ -100,10 +110,7 @@ impl Certificate {
     /// Returns an acceptor with the current certificate. Fails only if none has ever been loaded.
     async fn acceptor(&self) -> io::Result<TlsAcceptor> {
         let TlsFiles { certificate, key, .. } = &self.files;
-        let load = async || {
-            let configuration = server_configuration(&std::fs::read(certificate)?, &std::fs::read(key)?);
-            configuration.map(|it| TlsAcceptor::from(Arc::new(it))).map_err(io::Error::other)
-        };
+        let load = async || self.load();
 
         let mut loaded = self.loaded.lock().await;
         match CachedClient::or_new(loaded.clone(), &[certificate, key], load).await {
@@ -112,5 +119,13 @@ impl Certificate {
             // match. The earlier pair then stays in use.
             Err(error) => loaded.as_ref().map(|earlier| earlier.client.clone()).ok_or(error),
         }
+    }
+
+    /// Creates an acceptor from the files.
+    fn load(&self) -> io::Result<TlsAcceptor> {
+        let certificate = std::fs::read(&self.files.certificate)?;
+        let key = std::fs::read(&self.files.key)?;
+        let configuration = server_configuration(&certificate, &key).map_err(io::Error::other)?;
+        Ok(TlsAcceptor::from(Arc::new(configuration)))
     }
 }

@@ -40,7 +40,7 @@ impl Condition for ReadyApiServer<'_> {
     }
 
     async fn check(&mut self) -> CheckResult<()> {
-        if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::unavailable_reason)
+        if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::skip_if_unavailable)
             && !self.supervisors.any_is_serving().await
         {
             return CheckResult::NotYet(why);

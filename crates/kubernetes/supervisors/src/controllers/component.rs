@@ -72,6 +72,13 @@ pub struct Controller {
     proxy: Option<Proxy>,
 }
 
+/// The arguments of a child, which its binary accepts.
+struct ValidatedCommand {
+    arguments: Vec<String>,
+    /// `None` for a cloud provider's binary.
+    version: Option<KubernetesVersion>,
+}
+
 impl SupervisedComponent for ControllerConfiguration {
     type Supervised = Controller;
 
@@ -109,7 +116,7 @@ impl Controller {
             configuration.serving_api_servers.clone(),
             configuration.api_server_health_ports.clone(),
         )?;
-        let proxy = proxy(&configuration, &supervisors, &identity, &context)?;
+        let proxy = start_proxy(&configuration, &supervisors, &identity, &context)?;
         let api_server = match &proxy {
             Some(proxy) => ApiServer::through(proxy.address(), &configuration.api_server),
             None => ApiServer::At(configuration.api_server.clone()),
@@ -152,8 +159,9 @@ impl Controller {
         })
     }
 
-    /// Returns the validated argv, and the version for Kubernetes' own binaries.
-    async fn validated(&self) -> Result<(Vec<String>, Option<KubernetesVersion>), PrepareError> {
+    /// Renders and validates the arguments. For a scheduler, it also loads the configuration file
+    /// that they name.
+    async fn prepare_command(&self) -> Result<ValidatedCommand, PrepareError> {
         let extra_arguments = &self.context.child.extra_arguments;
         let render = |version| self.configuration.argv(version, &self.context.paths, extra_arguments);
 
@@ -162,7 +170,7 @@ impl Controller {
             let argv = render(KubernetesVersion::DEFAULT)
                 .map_err(supervisor_runtime::probes::preflight::BinaryError::Argument)?;
             self.binary.validate_flags(&argv, extra_arguments, &Silent).await?;
-            return Ok((argv, None));
+            return Ok(ValidatedCommand { arguments: argv, version: None });
         }
 
         let Validated { version, argv } = self
@@ -173,7 +181,7 @@ impl Controller {
             let kubeconfig = self.context.paths.configuration(KUBECONFIG);
             self.scheduler.set(scheduler_configuration::read(&argv, &kubeconfig)?);
         }
-        Ok((argv, Some(version)))
+        Ok(ValidatedCommand { arguments: argv, version: Some(version) })
     }
 
     fn ready_api_server(&self) -> ReadyApiServer<'_> {
@@ -239,6 +247,18 @@ impl Controller {
         }
     }
 
+    /// Looks for a denied list, which makes the scheduler count as ready. It skips that with the
+    /// operator's own certificate, where the denial can be a mistake in the user name, which must
+    /// stop a rollout.
+    async fn search_denied_list(&self) {
+        let Context { config, registry, .. } = &self.context;
+        let has_operators_certificate =
+            config.credentials.files.contains_key(self.configuration.kind.client().name());
+        if !has_operators_certificate {
+            self.denied_list.search(&self.api_server, &self.supervisors, &self.identity, registry).await;
+        }
+    }
+
     async fn write_kubeconfig(&self, progress: &dyn Progress) -> Result<(), PrepareError> {
         let path = self.context.paths.configuration(KUBECONFIG);
         let credentials = CredentialPaths {
@@ -262,7 +282,7 @@ impl Controller {
 
 /// Starts a proxy to the ready API servers if there can be several. A Service would keep sending
 /// connections to a dead one until Kubernetes notices that its node is gone.
-fn proxy(
+fn start_proxy(
     configuration: &ControllerConfiguration,
     supervisors: &ApiServerSupervisors,
     identity: &TlsFiles,
@@ -306,7 +326,8 @@ impl Supervised for Controller {
             self.leadership.release(RELEASE_TIMEOUT, progress).await;
             Ok(())
         };
-        let ((arguments, version), ()) = tokio::try_join!(self.validated(), ready_and_released)?;
+        let (command, ()) = tokio::try_join!(self.prepare_command(), ready_and_released)?;
+        let ValidatedCommand { arguments, version } = command;
 
         if let Some(version) = version {
             self.until_version_is_allowed(version, progress).await;
@@ -324,18 +345,9 @@ impl Supervised for Controller {
             self.context.restart_requester.request("etcd was restored, so the child's caches are stale");
         }
 
-        let Context { config, registry, .. } = &self.context;
-        let find_denied_list = async {
-            // A denied list makes the scheduler count as ready. With the operator's own certificate,
-            // the denial can be a mistake in the user name, which must stop a rollout.
-            let has_operators_certificate =
-                config.credentials.files.contains_key(self.configuration.kind.client().name());
-            if !has_operators_certificate {
-                self.denied_list.search(&self.api_server, &self.supervisors, &self.identity, registry).await;
-            }
-        };
+        let registry = &self.context.registry;
         let (mut health, (), ()) =
-            tokio::join!(self.probes.poll(), self.restart_if_locked_out(), find_denied_list);
+            tokio::join!(self.probes.poll(), self.restart_if_locked_out(), self.search_denied_list());
         registry.failure(rejection::CHECK, self.probes.rejection());
 
         // A standby that fills its caches only as the leader never passes /readyz.
@@ -344,6 +356,7 @@ impl Supervised for Controller {
             self.denied_list.reset(registry);
             health.ready = ProbeOutcome::Passed;
         } else if self.probes.is_unsynced() {
+            self.denied_list.record_unsynced();
             health.ready = self.denied_list.readiness_while_unsynced();
         }
         health

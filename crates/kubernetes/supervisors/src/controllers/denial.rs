@@ -114,6 +114,15 @@ fn is_denial(code: u16, is_overload: bool) -> bool {
     code == 403 || (code == 429 && !is_overload)
 }
 
+/// Sends a GET request, and returns its HTTP status.
+async fn status_code(client: &reqwest::Client, url: String) -> reqwest::Result<u16> {
+    let response = client.get(url).send().await?;
+    let code = response.status().as_u16();
+    // The connection is reused only after the body has been read.
+    body::beginning(response).await?;
+    Ok(code)
+}
+
 /// The search for a denied list, which keeps a scheduler from filling its caches.
 #[derive(Default)]
 pub(crate) struct DeniedList {
@@ -133,19 +142,22 @@ pub(crate) struct DeniedList {
 impl DeniedList {
     /// Forgets the result. Call this when the caches are filled, and before a new child starts.
     pub(crate) fn reset(&self, registry: &StatusRegistry) {
-        self.unsynced_since.take();
-        self.client.take();
+        self.unsynced_since.set(None);
+        self.client.set(None);
         if self.is_found.take() {
             registry.problem(CHECK, None);
         }
     }
 
-    /// Records that the caches are not filled. The scheduler counts as ready if a denial explains that.
-    pub(crate) fn readiness_while_unsynced(&self) -> ProbeOutcome {
+    /// Records that the caches are not filled.
+    pub(crate) fn record_unsynced(&self) {
         if self.unsynced_since.get().is_none() {
             self.unsynced_since.set(Some(Instant::now()));
         }
+    }
 
+    /// Returns the readiness of a scheduler with unfilled caches. It is ready if a denial explains them.
+    pub(crate) fn readiness_while_unsynced(&self) -> ProbeOutcome {
         if self.is_found.get() {
             ProbeOutcome::Passed
         } else if self.is_overdue() {
@@ -187,13 +199,8 @@ impl DeniedList {
 
         // Flow control rejects a request that has been queued for a quarter of its timeout.
         let url = format!("{}/{path}?limit=1&timeout=2s", server.url());
-        let request = async {
-            let response = client.get(url).send().await?;
-            let code = response.status().as_u16();
-            // The connection is reused only after the body has been read.
-            body::beginning(response).await.map(|_| code)
-        };
-        let (response, is_overload) = tokio::join!(request, Box::pin(supervisors.all_are_slow()));
+        let (response, is_overload) =
+            tokio::join!(status_code(&client, url), Box::pin(supervisors.all_are_slow()));
 
         match response {
             Ok(code) if is_denial(code, is_overload) => {

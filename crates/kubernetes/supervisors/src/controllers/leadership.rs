@@ -70,39 +70,44 @@ impl Leadership {
     }
 
     /// Polls the Lease until the handle is dropped. Must be called in a `LocalSet`.
-    pub(crate) fn observe(self: Rc<Self>, mut standby: Option<Standby>) -> AbortOnDropHandle<()> {
-        AbortOnDropHandle::new(tokio::task::spawn_local(async move {
-            loop {
-                if self.registry.document().state == State::Asleep {
-                    self.forget_lease();
-                    report_lease_access(&self.registry, None);
-                }
-                self.registry.until_awake().await;
+    pub(crate) fn observe(self: Rc<Self>, standby: Option<Standby>) -> AbortOnDropHandle<()> {
+        AbortOnDropHandle::new(tokio::task::spawn_local(self.poll_forever(standby)))
+    }
 
-                if let Some(pause) = self.check_leader(standby.as_mut()).await {
-                    tokio::time::sleep(pause).await;
-                    continue;
-                }
-
-                base_wait::next_tick(POLL_INTERVAL).await;
-                for _ in 0..SKIPPED_WHILE_LEADING {
-                    if self.is_settled_leader() {
-                        base_wait::next_tick(POLL_INTERVAL).await;
-                    }
-                }
+    async fn poll_forever(self: Rc<Self>, mut standby: Option<Standby>) {
+        loop {
+            if self.registry.document().state == State::Asleep {
+                self.forget_lease();
+                report_lease_access(&self.registry, None);
             }
-        }))
+            self.registry.until_awake().await;
+
+            match self.follow_leader(standby.as_mut()).await {
+                Some(pause) => tokio::time::sleep(pause).await,
+                None => self.until_next_regular_poll().await,
+            }
+        }
+    }
+
+    /// Waits for one [`POLL_INTERVAL`], and for more while the child is the settled leader.
+    async fn until_next_regular_poll(&self) {
+        base_wait::next_tick(POLL_INTERVAL).await;
+        for _ in 0..SKIPPED_WHILE_LEADING {
+            if self.is_settled_leader() {
+                base_wait::next_tick(POLL_INTERVAL).await;
+            }
+        }
     }
 
     /// Reads the Lease, and lets `standby` check on another replica that holds it. Returns the
     /// pause that the standby needs before the next read. `None` means the usual interval: there is
     /// no standby, the Lease is missing or unreadable, or no other replica holds it.
-    async fn check_leader(&self, standby: Option<&mut Standby>) -> Option<Duration> {
+    async fn follow_leader(&self, standby: Option<&mut Standby>) -> Option<Duration> {
         let began = Instant::now();
         let lease = self.poll().await?;
         let took = began.elapsed();
 
-        let pause = standby?.check(&lease, &self.lease).await?;
+        let pause = standby?.release_if_exited(&lease, &self.lease).await?;
         // A late renewal shortens the pause. Its cause may be a slow API, which must not get more
         // reads, so the pause grows with the duration of this one.
         let shortest_pause = (took * 10).min(POLL_INTERVAL);
@@ -134,7 +139,12 @@ impl Leadership {
                     self.restore.set(self.restore.get().observe(version));
                 }
 
-                let holder = lease.as_ref().and_then(|lease| self.current_holder(lease));
+                let now = self.created.elapsed();
+                if let Some(lease) = &lease {
+                    self.renewals.set(self.renewals.get().observe(version_of(lease), now));
+                }
+
+                let holder = lease.as_ref().and_then(|lease| self.current_holder(lease, now));
                 self.publish(holder);
                 self.report_vacancy(holder.is_none());
                 lease
@@ -150,13 +160,9 @@ impl Leadership {
     }
 
     /// Returns the holder of a Lease that was just read, unless it has stopped renewing it.
-    fn current_holder<'a>(&self, lease: &'a Lease) -> Option<&'a str> {
-        let now = self.created.elapsed();
-        let renewals = self.renewals.get().observe(version_of(lease), now);
-        self.renewals.set(renewals);
-
+    fn current_holder<'a>(&self, lease: &'a Lease, now: Duration) -> Option<&'a str> {
         let holder = holder_of(lease);
-        (!holder.is_empty() && !renewals.has_expired(lease, now)).then_some(holder)
+        if holder.is_empty() || self.renewals.get().has_expired(lease, now) { None } else { Some(holder) }
     }
 
     /// Reports or clears the problem that no replica leads. It applies only while the child runs.

@@ -68,12 +68,7 @@ impl Backends for ApiServerBackends {
             created: Instant::now(),
         });
 
-        let readyz = async |wait| match probe.readyz.poll(wait).await {
-            Some(HealthResponse::TimedOut) if !is_reachable(address).await => {
-                Some(HealthResponse::Unreachable("its port does not respond".to_owned()))
-            }
-            response => response,
-        };
+        let readyz = async |wait| poll_readyz(&probe.readyz, address, wait).await;
         let status = Box::pin(self.supervisors.status_even_if_late(server));
         let state = update(&mut probe.view, probe.created.elapsed(), status, readyz).await;
         (state, Some(probe))
@@ -100,6 +95,15 @@ pub(crate) async fn update(
         view.record_own(response, now);
     }
     view.state()
+}
+
+/// Waits for /readyz for at most `wait`. A timeout counts as unreachable if the port is blocked.
+async fn poll_readyz(readyz: &HealthProbe, address: SocketAddr, wait: Duration) -> Option<HealthResponse> {
+    let response = readyz.poll(wait).await?;
+    if response == HealthResponse::TimedOut && !is_reachable(address).await {
+        return Some(HealthResponse::Unreachable("its port does not respond".to_owned()));
+    }
+    Some(response)
 }
 
 fn duration_of(wait: Wait) -> Duration {

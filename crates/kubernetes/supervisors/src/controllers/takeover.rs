@@ -50,7 +50,12 @@ impl Renewals {
     ///
     /// The age compares the clocks of two nodes. It only times the next read, and is no part of the
     /// proof that the leader has exited.
-    pub(crate) fn renewed(&mut self, version: u64, age: SignedDuration, now: Duration) -> Option<Duration> {
+    pub(crate) fn record_fresh_renewal(
+        &mut self,
+        version: u64,
+        age: SignedDuration,
+        now: Duration,
+    ) -> Option<Duration> {
         let is_new = self.last.is_none_or(|last| last.version != version);
         let age = Duration::try_from(age).ok()?;
         if !is_new || age > RENEW_INTERVAL {
@@ -61,17 +66,21 @@ impl Renewals {
         Some(OVERDUE_AFTER.saturating_sub(age))
     }
 
-    /// Records a read of the Lease. If the holder's Pod should be looked up now, returns the pause
-    /// before the next read. Returns `None` if no renewal is overdue, the Lease has expired, or the
-    /// lookups are used up.
-    pub(crate) fn observe(&mut self, version: u64, now: Duration) -> Option<Duration> {
+    /// Records a read of the Lease, and returns for how long it has had this version.
+    fn record_read(&mut self, version: u64, now: Duration) -> Duration {
         let changed_at = match self.last {
             Some(last) if last.version == version => last.at,
             _ => now,
         };
         self.last = Some(Renewal { version, at: changed_at });
+        now.saturating_sub(changed_at)
+    }
 
-        let unchanged = now.saturating_sub(changed_at);
+    /// Records a read of the Lease, and spends one lookup of the holder's Pod if a renewal is overdue.
+    /// Returns the pause after that lookup, or `None` if no renewal is overdue, the Lease has expired,
+    /// or the lookups are used up.
+    pub(crate) fn try_claim_lookup(&mut self, version: u64, now: Duration) -> Option<Duration> {
+        let unchanged = self.record_read(version, now);
         if !(OVERDUE_AFTER..LEASE_DURATION).contains(&unchanged) {
             return None;
         }
@@ -193,22 +202,22 @@ mod tests {
         let mut renewals = Renewals::default();
         for version in 0..100 {
             let renewed = Duration::from_secs(3 * version);
-            assert_eq!(renewals.observe(version, renewed), None);
-            renewals.observe(version, renewed + OVERDUE_AFTER);
+            assert_eq!(renewals.try_claim_lookup(version, renewed), None);
+            renewals.try_claim_lookup(version, renewed + OVERDUE_AFTER);
         }
 
-        assert!(renewals.observe(99, Duration::from_secs(297) + REPORTED_AFTER).is_some());
+        assert!(renewals.try_claim_lookup(99, Duration::from_secs(297) + REPORTED_AFTER).is_some());
     }
 
     proptest! {
         #[test]
         fn the_next_read_finds_a_missing_renewal_with_any_clock(age in -5000..5000_i64) {
             let (mut renewals, now) = (Renewals::default(), Duration::from_secs(10));
-            let pause = renewals.renewed(1, SignedDuration::from_millis(age), now);
+            let pause = renewals.record_fresh_renewal(1, SignedDuration::from_millis(age), now);
             prop_assert_eq!(pause.is_some(), (0..=2000).contains(&age));
-            prop_assert_eq!(renewals.observe(1, now), None);
+            prop_assert_eq!(renewals.try_claim_lookup(1, now), None);
             let pause = pause.unwrap_or(OVERDUE_AFTER);
-            prop_assert!(pause >= SHORT_INTERVAL && renewals.observe(1, now + pause).is_some());
+            prop_assert!(pause >= SHORT_INTERVAL && renewals.try_claim_lookup(1, now + pause).is_some());
         }
 
         #[test]
@@ -222,7 +231,7 @@ mod tests {
             let (mut renewals, mut now, mut lookups) = (Renewals::default(), Duration::ZERO, 0);
             for (version, pause) in reads {
                 now += Duration::from_millis(pause);
-                lookups += u64::from(renewals.observe(version, now).is_some());
+                lookups += u64::from(renewals.try_claim_lookup(version, now).is_some());
                 prop_assert!(lookups <= 40 + now.as_secs() / 60);
             }
         }

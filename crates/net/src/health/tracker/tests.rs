@@ -60,9 +60,9 @@ fn a_problem_of_several_checks_begins_and_ends_once() {
 #[test]
 fn only_a_lasting_loss_of_readiness_is_a_warning() {
     let mut tracker = ReadinessTracker::default();
-    assert_eq!(tracker.change(true, true, at(0)), Event::Ready(None));
+    assert_eq!(tracker.become_ready(at(0)), Event::Ready(None));
 
-    assert_eq!(tracker.change(false, true, at(10)), Event::NotReady);
+    assert_eq!(tracker.become_unready(true, at(10)), Event::NotReady);
     assert_eq!(
         [12, 13, 14].map(|now| tracker.stay_unready(at(now))),
         [None, Some(Event::StillNotReady(at(3))), None]
@@ -71,7 +71,7 @@ fn only_a_lasting_loss_of_readiness_is_a_warning() {
 
     tracker.leave_state();
     assert_eq!(tracker.unready_for(at(15)), None);
-    assert_eq!(tracker.change(true, true, at(20)), Event::Ready(Some(at(10))));
+    assert_eq!(tracker.become_ready(at(20)), Event::Ready(Some(at(10))));
 }
 
 proptest! {

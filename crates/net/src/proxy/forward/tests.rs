@@ -206,7 +206,7 @@ async fn an_unreachable_leader_triggers_a_probe_and_then_a_fallback() {
 
         let began = Instant::now();
         let mut client = TcpStream::connect(proxy).await.unwrap();
-        assert_eq!(usage.failures().await, [gone].into());
+        assert_eq!(usage.take_failures().await, [gone].into());
         assert!(began.elapsed() < LEADER_WAIT);
         assert_eq!(client.read_u8().await.unwrap(), b'a');
         assert!(began.elapsed() >= LEADER_WAIT);
@@ -218,7 +218,7 @@ async fn an_unreachable_leader_triggers_a_probe_and_then_a_fallback() {
 async fn a_slow_terminating_backend_gets_time_to_answer() {
     let (backend, idle) = (SocketAddr::from(([10, 0, 0, 1], 1)), Duration::from_millis(250));
     let failures = ConnectFailures::new(Rc::default(), Some(idle));
-    failures.refused(backend, &io::ErrorKind::ConnectionRefused.into());
+    failures.failed(backend, &io::ErrorKind::ConnectionRefused.into());
     for (slow_to_drain, expected) in [(vec![], idle), (vec![backend], SLOW_DRAIN_IDLE)] {
         let routing = watch::Sender::new(Routing { slow_to_drain, ..Routing::default() });
         let last_active = Cell::new(Instant::now());

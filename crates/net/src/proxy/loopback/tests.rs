@@ -85,11 +85,11 @@ async fn connections_leave_an_unresponsive_backend_and_survive_a_dns_outage() {
             let proxy = Proxy::start("test", replicas.clone(), DISCONNECT, report).unwrap();
 
             until(&mut summary, "no name server").await;
-            assert_eq!(proxy.watch().unavailable_reason().as_deref(), Some("no name server"));
+            assert_eq!(proxy.watch().skip_if_unavailable().as_deref(), Some("no name server"));
 
             replicas.says(first, Some(BackendState::Serving));
             until(&mut summary, &format!("{first} is serving")).await;
-            assert_eq!(proxy.watch().unavailable_reason(), None);
+            assert_eq!(proxy.watch().skip_if_unavailable(), None);
             let mut client = TcpStream::connect(proxy.address()).await.unwrap();
             assert_eq!(client.read_u8().await.unwrap(), b'a');
 
@@ -129,9 +129,9 @@ async fn connections_and_watchers_wake_when_the_only_backend_starts_serving() {
             let _client = TcpStream::connect(proxy.address()).await.unwrap();
             let mut watch = proxy.watch();
             // The first check is real, and the next seven are skipped.
-            assert_eq!(watch.unavailable_reason(), None);
-            assert!((0..7).all(|_| watch.unavailable_reason().is_some_and(|why| why.contains("refused"))));
-            assert_eq!(watch.unavailable_reason(), None);
+            assert_eq!(watch.skip_if_unavailable(), None);
+            assert!((0..7).all(|_| watch.skip_if_unavailable().is_some_and(|why| why.contains("refused"))));
+            assert_eq!(watch.skip_if_unavailable(), None);
             let changed = timeout(Duration::from_millis(200), watch.changed()).await;
             assert!(changed.is_err(), "a rejected connection must not change the routing");
 

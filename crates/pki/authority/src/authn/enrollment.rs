@@ -49,9 +49,15 @@ pub fn enroll(
         tokens: known.as_ref().map(|entry| entry.tokens.clone()).unwrap_or_default(),
         names: caller.names.iter().map(ToString::to_string).collect(),
     };
-    let is_entry_unsaved = known.as_ref() != Some(&entry);
 
-    ensure_token(entry, &path, is_entry_unsaved, token_file, now, lifetime)
+    let Some(rotate_at) = upcoming_rotation(&entry, token_file, now, lifetime) else {
+        return issue_token(entry, &path, token_file, now, lifetime);
+    };
+    // The token stays, but the caller's names may have changed.
+    if known.as_ref() != Some(&entry) {
+        entry.write(&path)?;
+    }
+    Ok(Enrollment { fresh_token: false, rotate_at })
 }
 
 /// Gives an enrolled instance a new token if the current token is invalid or past half its
@@ -72,8 +78,10 @@ pub fn rotate_if_due(
         entry => entry?,
     };
 
-    let is_entry_unsaved = false;
-    ensure_token(entry, &path, is_entry_unsaved, token_file, now, lifetime)
+    match upcoming_rotation(&entry, token_file, now, lifetime) {
+        Some(rotate_at) => Ok(Enrollment { fresh_token: false, rotate_at }),
+        None => issue_token(entry, &path, token_file, now, lifetime),
+    }
 }
 
 /// Removes an instance from the registry, which revokes its tokens immediately.
@@ -81,25 +89,26 @@ pub fn unenroll(registry_directory: &Path, instance: &str) -> Result<(), Registr
     Ok(remove_file(&Entry::path(registry_directory, instance)?)?)
 }
 
-/// Keeps the token in `token_file` during the first half of its lifetime, and replaces it
-/// otherwise. Writes `entry` to `path` if it gets a new token, or if `is_entry_unsaved`.
-fn ensure_token(
+/// Returns when the token in `token_file` is due for rotation. Returns `None` if it must be replaced
+/// now, because it is unusable or not in the first half of its lifetime.
+fn upcoming_rotation(
+    entry: &Entry,
+    token_file: &Path,
+    now: OffsetDateTime,
+    lifetime: Duration,
+) -> Option<OffsetDateTime> {
+    let first_half = first_half_of_lifetime(entry, token_file, lifetime)?;
+    first_half.contains(&now).then_some(first_half.end)
+}
+
+/// Adds a new token to `entry`, writes the entry to `path`, and the token to `token_file`.
+fn issue_token(
     mut entry: Entry,
     path: &Path,
-    is_entry_unsaved: bool,
     token_file: &Path,
     now: OffsetDateTime,
     lifetime: Duration,
 ) -> Result<Enrollment, RegistryError> {
-    if let Some(first_half) = first_half_of_lifetime(&entry, token_file, lifetime)
-        && first_half.contains(&now)
-    {
-        if is_entry_unsaved {
-            entry.write(path)?;
-        }
-        return Ok(Enrollment { fresh_token: false, rotate_at: first_half.end });
-    }
-
     let token =
         fresh_token().ok_or_else(|| RegistryError::Randomness { instance: entry.instance.clone() })?;
 

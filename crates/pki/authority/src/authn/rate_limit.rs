@@ -28,8 +28,9 @@ struct Bucket {
 }
 
 impl RateLimit {
-    /// Counts a request by `caller` and returns whether it is allowed. `now` is monotonic time.
-    pub(crate) fn allows(&mut self, caller: &str, now: Duration) -> bool {
+    /// Spends one request of the allowance of `caller`. Returns `false` if none is left. `now` is
+    /// monotonic time.
+    pub(crate) fn try_spend(&mut self, caller: &str, now: Duration) -> bool {
         if self.buckets.len() >= MAX_BUCKETS {
             self.buckets.retain(|_, bucket| now.saturating_sub(bucket.updated) < IDLE_AFTER);
         }
@@ -55,11 +56,11 @@ mod tests {
     #[test]
     fn a_flood_is_limited_and_does_not_affect_other_callers() {
         let mut limit = RateLimit::default();
-        let allowed = (0..1000).filter(|_| limit.allows("noisy", Duration::ZERO)).count();
+        let allowed = (0..1000).filter(|_| limit.try_spend("noisy", Duration::ZERO)).count();
 
         assert_eq!(allowed, 60);
-        assert!(limit.allows("quiet", Duration::ZERO));
-        assert!(!limit.allows("noisy", Duration::from_millis(100)));
-        assert!(limit.allows("noisy", Duration::from_millis(300)));
+        assert!(limit.try_spend("quiet", Duration::ZERO));
+        assert!(!limit.try_spend("noisy", Duration::from_millis(100)));
+        assert!(limit.try_spend("noisy", Duration::from_millis(300)));
     }
 }

@@ -142,7 +142,7 @@ impl ServiceAccountCallers {
         // limit per component bounds that load, and keeps a busy component from starving others.
         let component = self.objects.component_of_service_account(&claims.kubernetes.service_account.name);
         let sender = component.map_or("an unknown ServiceAccount", Component::name);
-        if !self.rate.borrow_mut().allows(sender, self.started.elapsed()) {
+        if !self.rate.borrow_mut().try_spend(sender, self.started.elapsed()) {
             return Err(AuthnError::RateLimited { instance: sender.to_owned() });
         }
 
@@ -192,7 +192,7 @@ impl ServiceAccountCallers {
 
         // Limit the rate before reading the Pod, so that even a valid token cannot overload the
         // API.
-        if !self.rate.borrow_mut().allows(&claimed.pod.uid, self.started.elapsed()) {
+        if !self.rate.borrow_mut().try_spend(&claimed.pod.uid, self.started.elapsed()) {
             return Err(AuthnError::RateLimited { instance: claimed.pod.name.clone() });
         }
 

@@ -63,32 +63,24 @@ pub(super) fn key_sets(
     for id in *KeySetId::ALL {
         let keys = match id {
             KeySetId::Authority(Authority::Cluster) => {
-                let keys = authority(files, Authority::Cluster, names, now, warnings)?;
-                check_cluster_ca(&keys.bundle(), accepted_changes).map_err(|defect| ImportError::Values {
-                    message: format!("the CA in {} {defect}", cluster_pair(files).certificate),
-                    remedy: "then try again".to_owned(),
-                })?;
+                let keys = read_authority(files, Authority::Cluster, names, now, warnings)?;
+                require_consent(files, &keys, accepted_changes)?;
                 keys
             }
             KeySetId::Authority(Authority::FrontProxy) if has_front_proxy => {
-                authority(files, Authority::FrontProxy, names, now, warnings)?
+                read_authority(files, Authority::FrontProxy, names, now, warnings)?
             }
             KeySetId::Authority(authority) => {
                 let (certificate, key) = generate_authority(authority, now)?;
                 StoredKeys::initial_authority(certificate, key)
             }
             KeySetId::Shared(SharedKeySet::Encryption) => {
-                encrypt_existing_data(new_encryption_keys(ENCRYPTION_KEY_NAME.to_owned())?, now)
+                with_pending_rewrite(new_encryption_keys(ENCRYPTION_KEY_NAME.to_owned())?, now)
             }
-            KeySetId::Shared(set) => StoredKeys::initial(match files.get(SERVICE_ACCOUNT) {
-                Some(pem) => service_account(pem)?,
-                None if with_snapshot => {
-                    let problem = "it is missing, and the tokens of all Pods in the snapshot need it; \
-                                   copy it from the old cluster's PKI directory";
-                    return Err(invalid(SERVICE_ACCOUNT, problem));
-                }
-                None => generate_shared_keys(set, tokens)?,
-            }),
+            // The only other stored set.
+            KeySetId::Shared(_service_account) => {
+                StoredKeys::initial(read_or_generate_service_account(files, with_snapshot, tokens)?)
+            }
         };
         stored.insert(id, keys);
     }
@@ -98,6 +90,32 @@ pub(super) fn key_sets(
         return Err(invalid(FRONT_PROXY.key, problem));
     }
     Ok(stored)
+}
+
+/// Fails if the provided cluster CA is an intermediate CA that `accepted_changes` does not name.
+fn require_consent(files: &Files, ca: &StoredKeys, accepted_changes: &[String]) -> Result<(), ImportError> {
+    check_cluster_ca(&ca.bundle(), accepted_changes).map_err(|defect| ImportError::Values {
+        message: format!("the CA in {} {defect}", cluster_pair(files).certificate),
+        remedy: "then try again".to_owned(),
+    })?;
+    Ok(())
+}
+
+/// Returns the provided service account key. Only a cluster without a snapshot may get a new one.
+fn read_or_generate_service_account(
+    files: &Files,
+    with_snapshot: bool,
+    tokens: Option<TokenAlgorithm>,
+) -> Result<SharedKeys, ImportError> {
+    if let Some(pem) = files.get(SERVICE_ACCOUNT) {
+        return read_service_account(pem);
+    }
+    if with_snapshot {
+        let problem = "it is missing, and the tokens of all Pods in the snapshot need it; \
+                       copy it from the old cluster's PKI directory";
+        return Err(invalid(SERVICE_ACCOUNT, problem));
+    }
+    Ok(generate_shared_keys(SharedKeySet::ServiceAccount, tokens)?)
 }
 
 /// The files of the cluster CA: those of a TLS Secret if its key is present, or else kubeadm's.
@@ -119,14 +137,14 @@ pub(crate) fn has_cluster_key(files: &Files, key: &str) -> bool {
 ///
 /// The stage normally first waits for requests that still write with the old key. A new control
 /// plane has none, so the checkpoint marks that wait as over.
-fn encrypt_existing_data(keys: SharedKeys, now: OffsetDateTime) -> StoredKeys {
+fn with_pending_rewrite(keys: SharedKeys, now: OffsetDateTime) -> StoredKeys {
     let checkpoint = Some(Checkpoint { seconds: REQUEST_TIMEOUT.as_secs(), at: now });
     let rotation = Some(Rotation { checkpoint, ..Rotation::new(0, Stage::Retiring, now) });
     StoredKeys { rotation, ..StoredKeys::initial(keys) }
 }
 
 /// Builds the service account key set from the provided private key.
-fn service_account(text: &str) -> Result<SharedKeys, ImportError> {
+fn read_service_account(text: &str) -> Result<SharedKeys, ImportError> {
     let (key, pem) = private_key(text).map_err(|problem| invalid(SERVICE_ACCOUNT, problem))?;
     if key.algorithm() == &PKCS_ED25519 {
         return Err(invalid(SERVICE_ACCOUNT, "kube-apiserver needs an RSA or ECDSA key"));
@@ -139,7 +157,7 @@ fn service_account(text: &str) -> Result<SharedKeys, ImportError> {
 }
 
 /// Reads and validates the provided cluster CA or front-proxy CA.
-fn authority(
+fn read_authority(
     files: &Files,
     which: Authority,
     names: &ServedNames,

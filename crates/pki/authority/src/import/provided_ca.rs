@@ -134,16 +134,7 @@ impl ProvidedCa {
         check_validity(own, now)?;
         check_usages(own)?;
 
-        // Follow the parents upward. Each certificate is used once, so a cycle ends the chain.
-        let mut chain = vec![own];
-        let mut last = own;
-        while let Some(parent) = all.iter().find(|it| is_parent(it, last) && !chain.contains(it)) {
-            if chain.len() == MAX_CHAIN {
-                return Err(CaDefect::ChainTooLong);
-            }
-            chain.push(parent);
-            last = parent;
-        }
+        let chain = chain_of(own, &all)?;
 
         // The name constraints of every parent apply too.
         let issuer = Issuer::new(own.as_raw().to_vec(), key).map_err(CaDefect::Issuer)?;
@@ -151,13 +142,33 @@ impl ProvidedCa {
             check_names(&issuer, certificate, names)?;
         }
 
+        let parents = &chain[1..];
+        let topmost = parents.last().copied().unwrap_or(own);
         Ok(Some(Self {
             certificate: to_pem("CERTIFICATE", own.as_raw()),
-            parents: chain[1..].iter().map(|it| to_pem(PARENT_LABEL, it.as_raw())).collect(),
-            missing_parent: parent_name(last),
+            parents: parents.iter().map(|it| to_pem(PARENT_LABEL, it.as_raw())).collect(),
+            missing_parent: parent_name(topmost),
             unrelated: unrelated_subjects(&all, &chain),
         }))
     }
+}
+
+/// Returns `own`, followed by its parents in `all` from the nearest upward. Each certificate is used
+/// once, so a cycle ends the chain.
+fn chain_of<'a, 'der>(
+    own: &'a X509Certificate<'der>,
+    all: &'a [X509Certificate<'der>],
+) -> Result<Vec<&'a X509Certificate<'der>>, CaDefect> {
+    let mut chain = vec![own];
+    let mut child = own;
+    while let Some(parent) = all.iter().find(|it| is_parent(it, child) && !chain.contains(it)) {
+        if chain.len() == MAX_CHAIN {
+            return Err(CaDefect::ChainTooLong);
+        }
+        chain.push(parent);
+        child = parent;
+    }
+    Ok(chain)
 }
 
 /// Whether `certificate` contains the public key of `key`.

@@ -7,6 +7,7 @@ use std::path::Path;
 use base_names::objects::KUBECONFIG_KEY;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 use net::health::{AuthorityInUse, StatusRegistry};
@@ -38,6 +39,12 @@ const PROFILE: Profile = Profile::Administrator;
 
 type Data = BTreeMap<String, ByteString>;
 
+/// A client certificate and its key, as PEM.
+struct Credentials {
+    certificate: Vec<u8>,
+    key: Vec<u8>,
+}
+
 impl Release {
     /// Reconciles one Secret once.
     pub(super) async fn write_client_secret(
@@ -47,19 +54,10 @@ impl Release {
         registry: &StatusRegistry,
     ) -> Result<Reconciled, ReconcileError> {
         let anchor = self.owner.reference().await?;
-        let mut found = find::<Secret>(&self.api, name).await?;
-        // A kubeconfig's user name includes a part of the Secret's UID, so that deleting the Secret
-        // revokes it. The Secret is therefore created empty, and filled once it has a UID.
-        if found.is_none() {
-            let mut metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
-            self.apply_labels_and_owner(&mut metadata, anchor.as_ref());
-            create_only(&self.api, &self.creator, &Secret { metadata, ..Secret::default() }).await?;
-            found = find(&self.api, name).await?;
-        }
-
-        let (Some(mut secret), Some(authority)) = (found, ca.keys().authority(Authority::Cluster)) else {
+        let Some(mut secret) = self.find_or_create_empty(name, anchor.as_ref()).await? else {
             return Ok(Reconciled::Requeue);
         };
+        let Some(authority) = ca.keys().authority(Authority::Cluster) else { return Ok(Reconciled::Requeue) };
         if is_foreign(&secret, kind) {
             return Err(ReconcileError::Blocked(format!(
                 "Secret {name} has content that Pilothouse did not write; save it elsewhere, and delete \
@@ -67,16 +65,16 @@ impl Release {
             )));
         }
 
-        let desired = Some(match kind {
+        let desired = match kind {
             ClientSecretKind::ScopedKubeconfig(client) => {
                 self.scoped_kubeconfig(client, &secret, &authority, ca)?
             }
             ClientSecretKind::ClusterApiBundle => {
                 data(&[(CERTIFICATE, authority.bundle_pem.as_bytes()), (KEY, NO_KEY.as_bytes())])
             }
-        });
+        };
         let has_new_metadata = self.apply_labels_and_owner(&mut secret.metadata, anchor.as_ref());
-        if !has_new_metadata && secret.data == desired {
+        if !has_new_metadata && secret.data.as_ref() == Some(&desired) {
             // Each stage of a CA rotation waits for this report.
             let in_use = AuthorityInUse {
                 trusted: authority.trusted.clone(),
@@ -91,10 +89,29 @@ impl Release {
             return Ok(Reconciled::Requeue);
         }
         tracing::info!(secret = name, "updating a client's Secret");
-        written(replace(&self.api, &Secret { data: desired, ..secret }).await.map(drop))
+        written(replace(&self.api, &Secret { data: Some(desired), ..secret }).await.map(drop))
     }
 
-    /// Returns the Secret's content. The stored certificate and key are reused until they are due.
+    /// Returns the Secret `name`, or `None` if it was deleted right after its creation.
+    ///
+    /// A kubeconfig's user name includes a part of the Secret's UID, so that deleting the Secret
+    /// revokes it. The Secret is therefore created empty, and filled once it has a UID.
+    async fn find_or_create_empty(
+        &self,
+        name: &str,
+        anchor: Option<&OwnerReference>,
+    ) -> Result<Option<Secret>, ReconcileError> {
+        if let Some(secret) = find::<Secret>(&self.api, name).await? {
+            return Ok(Some(secret));
+        }
+
+        let mut metadata = ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() };
+        self.apply_labels_and_owner(&mut metadata, anchor);
+        create_only(&self.api, &self.creator, &Secret { metadata, ..Secret::default() }).await?;
+        Ok(find::<Secret>(&self.api, name).await?)
+    }
+
+    /// Returns the entries of a scoped kubeconfig's Secret. Issues a certificate if one is due.
     fn scoped_kubeconfig(
         &self,
         client: &str,
@@ -104,27 +121,7 @@ impl Release {
     ) -> Result<Data, ReconcileError> {
         let user = client_user(client, secret.metadata.uid.as_deref().unwrap_or_default());
         let bundle = with_parents(&authority.bundle_pem).into_bytes();
-        let now = OffsetDateTime::now_utc();
-        let expected = Expected {
-            common_name: user,
-            organization: None,
-            usages: PROFILE.row().usages.to_vec(),
-            names: None,
-            signer: Some(authority.fingerprint.clone()),
-        };
-
-        let mut certificate = field(secret, CERTIFICATE).to_vec();
-        let mut key = field(secret, KEY).to_vec();
-        let stored = CertificateInfo::parse(&certificate, Some(&key), Some(&bundle));
-        let decision = stored.map(|info| evaluate(&Observed::Certificate(info), &expected, now));
-        let is_reusable = matches!(decision, Ok(RenewalDecision::Valid { .. }));
-        if !is_reusable {
-            let Expected { common_name, organization, usages, .. } = expected;
-            let contents = CertificateContents { common_name, organization, usages, names: Vec::new() };
-            let pair = KeyPair::generate().map_err(ReconcileError::Key)?;
-            certificate = ca.issue(PROFILE, &contents, &pair, now)?.certificate.into_bytes();
-            key = portable_key(pair.serialize_pem().as_bytes());
-        }
+        let Credentials { certificate, key } = reuse_or_issue(secret, user, &bundle, authority, ca)?;
 
         let cluster = &self.cluster_name();
         let url = format!("https://{}", self.addresses.service());
@@ -145,6 +142,40 @@ impl Release {
             (KEY, &key),
         ]))
     }
+}
+
+/// Returns the credentials in `secret` if they are valid for `user` and not due, or else new ones.
+fn reuse_or_issue(
+    secret: &Secret,
+    user: String,
+    bundle: &[u8],
+    authority: &SigningAuthority,
+    ca: &Signer,
+) -> Result<Credentials, ReconcileError> {
+    let now = OffsetDateTime::now_utc();
+    let expected = Expected {
+        common_name: user,
+        organization: None,
+        usages: PROFILE.row().usages.to_vec(),
+        names: None,
+        signer: Some(authority.fingerprint.clone()),
+    };
+
+    let certificate = field(secret, CERTIFICATE);
+    let key = field(secret, KEY);
+    let stored = CertificateInfo::parse(certificate, Some(key), Some(bundle));
+    let decision = stored.map(|info| evaluate(&Observed::Certificate(info), &expected, now));
+    if matches!(decision, Ok(RenewalDecision::Valid { .. })) {
+        return Ok(Credentials { certificate: certificate.to_vec(), key: key.to_vec() });
+    }
+
+    let Expected { common_name, organization, usages, .. } = expected;
+    let contents = CertificateContents { common_name, organization, usages, names: Vec::new() };
+    let pair = KeyPair::generate().map_err(ReconcileError::Key)?;
+    Ok(Credentials {
+        certificate: ca.issue(PROFILE, &contents, &pair, now)?.certificate.into_bytes(),
+        key: portable_key(pair.serialize_pem().as_bytes()),
+    })
 }
 
 /// Whether `secret` has content that Pilothouse did not write, and must therefore not overwrite.

@@ -17,7 +17,7 @@ use pki_age::Identity;
 use pki_certificates::Authority;
 use time::OffsetDateTime;
 
-use super::secret_contents::stored_data;
+use super::secret_contents::{MANIFEST_HOLDER, stored_data};
 use super::secret_error::SecretStoreError;
 use super::secret_plan::ORDER;
 use super::secret_store::SecretStore;
@@ -86,22 +86,17 @@ impl SecretStore {
         now: OffsetDateTime,
     ) -> Result<(), SecretStoreError> {
         let secrets = self.read().await?;
-        let foreign = || SecretStoreError::OtherOrigin {
-            wanted: source.origin().to_owned(),
-            secrets: secrets.keys().map(|id| id.secret(&self.objects)).collect(),
-        };
-
         if let Some(manifest) = self.contents(&secrets, |contents| contents.manifest())? {
             let is_same = manifest.origin.is_some_and(|origin| is_same_origin(&origin, source.origin()));
             if is_same && self.is_still_provided(source, &secrets).await? {
                 return Ok(());
             }
-            return Err(foreign());
+            return Err(self.other_origin(source, &secrets));
         }
 
         let keys = self.load(source, names, now).await?;
         if !self.are_part_of(&secrets, &keys) {
-            return Err(foreign());
+            return Err(self.other_origin(source, &secrets));
         }
 
         if let KeySource::Backup { kubernetes_version, check, settings_record, .. } = source {
@@ -116,14 +111,7 @@ impl SecretStore {
             self.create_version_record(version).await?;
         }
 
-        // The first Secret holds the manifest, so it is written last.
-        for id in ORDER.into_iter().rev().filter(|id| !secrets.contains_key(id)) {
-            let mut data = stored_data(id, &keys.stored[&id]);
-            if id == ORDER[0] {
-                data.insert(MANIFEST.to_owned(), ByteString(keys.manifest.0.clone()));
-            }
-            self.write(id, data).await?;
-        }
+        self.create_missing_secrets(&secrets, &keys).await?;
 
         for warning in &keys.warnings {
             tracing::warn!("{warning}");
@@ -133,6 +121,30 @@ impl SecretStore {
             cluster_ca = keys.fingerprint,
             "created the key Secrets from existing keys"
         );
+        Ok(())
+    }
+
+    /// The error for `secrets` that did not come from `source`.
+    fn other_origin(&self, source: &KeySource, secrets: &BTreeMap<KeySetId, Secret>) -> SecretStoreError {
+        SecretStoreError::OtherOrigin {
+            wanted: source.origin().to_owned(),
+            secrets: secrets.keys().map(|id| id.secret(&self.objects)).collect(),
+        }
+    }
+
+    /// Stores `keys` in reverse order, so that the Secret with the manifest is written last.
+    async fn create_missing_secrets(
+        &self,
+        existing: &BTreeMap<KeySetId, Secret>,
+        keys: &ImportedKeys,
+    ) -> Result<(), SecretStoreError> {
+        for id in ORDER.into_iter().rev().filter(|id| !existing.contains_key(id)) {
+            let mut data = stored_data(id, &keys.stored[&id]);
+            if id == MANIFEST_HOLDER {
+                data.insert(MANIFEST.to_owned(), ByteString(keys.manifest.0.clone()));
+            }
+            self.write(id, data).await?;
+        }
         Ok(())
     }
 
@@ -259,9 +271,10 @@ impl SecretStore {
         let missing = || SecretStoreError::Awaited(format!("ConfigMap {name} has not been created yet"));
         let mut record = find::<ConfigMap>(&self.api, name).await?.ok_or_else(missing)?;
 
-        let previous = record.data.get_or_insert_default().insert(SETTINGS_RECORD_KEY.to_owned(), text);
+        let data = record.data.get_or_insert_default();
         // Any other content is from another replica, or from a process that has started since.
-        if previous.is_some_and(|previous| previous == EMPTY_RECORD) {
+        if data.get(SETTINGS_RECORD_KEY).is_some_and(|present| present == EMPTY_RECORD) {
+            data.insert(SETTINGS_RECORD_KEY.to_owned(), text);
             replace(&self.api, &record).await?;
         }
         Ok(())

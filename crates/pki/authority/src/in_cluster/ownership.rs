@@ -38,22 +38,20 @@ struct Presence {
 }
 
 impl Presence {
-    /// Records whether the anchor `exists`. Returns whether it was deleted recently, which suggests
-    /// that an uninstall is in progress.
-    fn was_just_deleted(&self, exists: bool, now: Instant) -> bool {
+    /// Records whether the anchor `exists` at `now`. An anchor that this replica has never seen does
+    /// not count as deleted, because it may not be part of the chart.
+    fn observe(&self, exists: bool, now: Instant) {
         if exists {
             self.existed.set(true);
             self.gone_since.set(None);
-            return false;
+        } else if self.existed.get() && self.gone_since.get().is_none() {
+            self.gone_since.set(Some(now));
         }
+    }
 
-        // An anchor that this replica has never seen may not be part of the chart.
-        if !self.existed.get() {
-            return false;
-        }
-        let since = self.gone_since.get().unwrap_or(now);
-        self.gone_since.set(Some(since));
-        now.duration_since(since) < UNINSTALL_GRACE_PERIOD
+    /// Whether the anchor was deleted recently, which suggests that an uninstall is in progress.
+    fn was_just_deleted(&self, now: Instant) -> bool {
+        self.gone_since.get().is_some_and(|since| now.duration_since(since) < UNINSTALL_GRACE_PERIOD)
     }
 }
 
@@ -67,7 +65,9 @@ impl Owner {
     /// Fails during an uninstall, so that the caller does not recreate deleted objects.
     pub(super) async fn reference(&self) -> Result<Option<OwnerReference>, ReconcileError> {
         let anchor = find::<ConfigMap>(&self.api, &self.name).await?;
-        if self.presence.was_just_deleted(anchor.is_some(), Instant::now()) {
+        let now = Instant::now();
+        self.presence.observe(anchor.is_some(), now);
+        if self.presence.was_just_deleted(now) {
             return Err(ReconcileError::Blocked(format!(
                 "ConfigMap {} was deleted, which usually means an uninstall; if not, the objects that it \
                  owned are recreated in a minute",
@@ -126,13 +126,17 @@ mod tests {
     async fn objects_are_not_recreated_right_after_the_anchor_is_deleted() {
         let (presence, started) = (Presence::default(), Instant::now());
         let after = |seconds| started + Duration::from_secs(seconds);
+        let was_just_deleted = |exists, now| {
+            presence.observe(exists, now);
+            presence.was_just_deleted(now)
+        };
 
-        assert!(!presence.was_just_deleted(false, started), "a chart without an anchor");
-        assert!(!presence.was_just_deleted(true, after(1)));
-        assert!(presence.was_just_deleted(false, after(100)));
-        assert!(presence.was_just_deleted(false, after(159)));
-        assert!(!presence.was_just_deleted(false, after(160)), "only the anchor was deleted");
-        assert!(!presence.was_just_deleted(true, after(161)));
-        assert!(presence.was_just_deleted(false, after(162)), "deleted a second time");
+        assert!(!was_just_deleted(false, started), "a chart without an anchor");
+        assert!(!was_just_deleted(true, after(1)));
+        assert!(was_just_deleted(false, after(100)));
+        assert!(was_just_deleted(false, after(159)));
+        assert!(!was_just_deleted(false, after(160)), "only the anchor was deleted");
+        assert!(!was_just_deleted(true, after(161)));
+        assert!(was_just_deleted(false, after(162)), "deleted a second time");
     }
 }

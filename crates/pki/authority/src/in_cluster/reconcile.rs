@@ -113,47 +113,54 @@ pub(super) async fn reconcile_forever<K: Object>(
         last_version = version;
     });
 
-    let reconciling = async {
-        let mut writes = Backoff::new(INITIAL_WRITE_BACKOFF, MAX_WRITE_BACKOFF);
-        let mut failures = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
-        let mut last_write = Instant::now();
-        loop {
-            let outcome = reconcile().await;
-            let progress = outcome.as_ref().ok().copied();
-            report(outcome.map(drop).map_err(TaskError::Reconcile));
-
-            // After a write or a failure, no trigger may cut the backoff short.
-            let delay = match progress {
-                Some(Reconciled::Written) => {
-                    last_write = Instant::now();
-                    tokio::time::sleep(writes.next_delay()).await;
-                    continue;
-                }
-                Some(Reconciled::UpToDate) => jitter(triggers.resync),
-                Some(Reconciled::Requeue) => REQUEUE_DELAY,
-                // The pass has failed.
-                None => {
-                    tokio::time::sleep(failures.next_delay()).await;
-                    continue;
-                }
-            };
-
-            failures.reset();
-            if last_write.elapsed() > BACKOFF_RESET {
-                writes.reset();
-            }
-
-            tokio::select! {
-                () = changed.notified() => {}
-                () = triggers.wake.notified() => {}
-                () = tokio::time::sleep(delay) => {}
-            }
-        }
-    };
-
     tokio::select! {
         never = following => match never {},
-        never = reconciling => never,
+        never = run_passes(&changed, triggers, report, reconcile) => never,
+    }
+}
+
+/// Calls `reconcile` forever. Between passes, backs off or waits for `changed` or a trigger.
+async fn run_passes(
+    changed: &Notify,
+    triggers: Triggers<'_>,
+    report: impl Fn(Result<(), TaskError>),
+    reconcile: impl AsyncFn() -> Result<Reconciled, ReconcileError>,
+) -> std::convert::Infallible {
+    let mut writes = Backoff::new(INITIAL_WRITE_BACKOFF, MAX_WRITE_BACKOFF);
+    let mut failures = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
+    let mut last_write = Instant::now();
+    loop {
+        // After a failure or a write, no trigger may cut the backoff short.
+        let reconciled = match reconcile().await {
+            Ok(reconciled) => reconciled,
+            Err(error) => {
+                report(Err(TaskError::Reconcile(error)));
+                tokio::time::sleep(failures.next_delay()).await;
+                continue;
+            }
+        };
+        report(Ok(()));
+
+        let delay = match reconciled {
+            Reconciled::Written => {
+                last_write = Instant::now();
+                tokio::time::sleep(writes.next_delay()).await;
+                continue;
+            }
+            Reconciled::UpToDate => jitter(triggers.resync),
+            Reconciled::Requeue => REQUEUE_DELAY,
+        };
+
+        failures.reset();
+        if last_write.elapsed() > BACKOFF_RESET {
+            writes.reset();
+        }
+
+        tokio::select! {
+            () = changed.notified() => {}
+            () = triggers.wake.notified() => {}
+            () = tokio::time::sleep(delay) => {}
+        }
     }
 }
 

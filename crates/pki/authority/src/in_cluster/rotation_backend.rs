@@ -5,6 +5,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ pub(super) struct ClusterBackend {
     pub(super) contents: Rc<RefCell<BTreeMap<KeySetId, Data>>>,
     pub(super) keys: Rc<AuthorityKeys>,
     /// Wakes the reconciler of the trust ConfigMap.
-    pub(super) published: Rc<Notify>,
+    pub(super) trust_due: Rc<Notify>,
     /// Whether backups are configured.
     pub(super) backed_up: bool,
 }
@@ -51,7 +52,7 @@ pub(super) struct ClusterBackend {
 impl ClusterBackend {
     /// Returns the error for a write that another replica has preceded, and requests a refresh to get
     /// that replica's keys.
-    fn conflict(&self) -> StoreError {
+    fn refresh_after_conflict(&self) -> StoreError {
         self.keys.refresh_due.notify_one();
         StoreError::Conflict
     }
@@ -104,7 +105,7 @@ impl RotationBackend for ClusterBackend {
         let read = find::<Secret>(&self.release.api, &name).await?;
         let mut secret = read.ok_or(StoreError::SecretMissing(name))?;
         if without_manifest(&secret).as_ref() != Some(&stored_data(id, before)) {
-            return Err(self.conflict());
+            return Err(self.refresh_after_conflict());
         }
 
         let mut data = stored_data(id, after);
@@ -118,7 +119,7 @@ impl RotationBackend for ClusterBackend {
                 self.contents.borrow_mut().insert(id, data);
                 Ok(())
             }
-            Err(error) if error.is_conflict() => Err(self.conflict()),
+            Err(error) if error.is_conflict() => Err(self.refresh_after_conflict()),
             Err(error) => Err(error.into()),
         }
     }
@@ -129,7 +130,7 @@ impl RotationBackend for ClusterBackend {
         }
         generations.clone_into(&mut self.release.published.borrow_mut());
 
-        self.published.notify_one();
+        self.trust_due.notify_one();
         self.release.kubeconfig_due.notify_one();
         self.release.metrics_client_due.notify_one();
         for secret in &self.release.client_secrets {
@@ -149,12 +150,11 @@ impl Release {
     }
 
     /// Rereads the key Secrets on demand, and adopts stages that another replica has stored.
-    /// Never returns, so `T` can be any type.
-    pub(super) async fn refresh_keys<T>(
+    pub(super) async fn refresh_keys(
         &self,
         keys: &AuthorityKeys,
         contents: &RefCell<BTreeMap<KeySetId, Data>>,
-    ) -> T {
+    ) -> Infallible {
         let mut backoff = Backoff::growing(MIN_REFRESH_INTERVAL, LONGEST_RETRY, 1.5);
         loop {
             keys.refresh_due.notified().await;
@@ -193,12 +193,10 @@ impl Release {
         contents: &RefCell<BTreeMap<KeySetId, Data>>,
         ids: &[KeySetId],
     ) -> Result<(), ReconcileError> {
-        let read = async |id: KeySetId| {
-            let found = find::<Secret>(&self.api, &id.secret(&self.objects)).await?;
-            Ok::<_, ReconcileError>((id, found))
-        };
+        let names: Vec<String> = ids.iter().map(|id| id.secret(&self.objects)).collect();
+        let secrets = try_join_all(names.iter().map(|name| find::<Secret>(&self.api, name))).await?;
 
-        for (id, found) in try_join_all(ids.iter().copied().map(read)).await? {
+        for (&id, found) in ids.iter().zip(secrets) {
             if let Some(secret) = found {
                 self.adopt(keys, contents, id, &secret);
             }
@@ -240,7 +238,9 @@ impl Release {
         }
 
         match keys.adopt(id, stored) {
-            Ok(()) => drop(contents.borrow_mut().insert(id, data.clone())),
+            Ok(()) => {
+                contents.borrow_mut().insert(id, data.clone());
+            }
             Err(error) => tracing::error!(key_set = %id, %error, "another replica stored unusable keys"),
         }
     }

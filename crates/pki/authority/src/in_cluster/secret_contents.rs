@@ -16,6 +16,8 @@ use crate::key_set_id::KeySetId;
 use crate::keys::{PairError, SigningAuthority};
 use crate::rotation::StoredKeys;
 
+/// The key set whose Secret also holds the manifest. It is the first in the order of creation.
+pub(super) const MANIFEST_HOLDER: KeySetId = ORDER[0];
 /// The entry with the rotation state.
 const ROTATION: &str = "rotation.json";
 /// The entry with the checksum of a rotated key set.
@@ -35,7 +37,12 @@ pub(super) struct Contents<'a> {
 impl Contents<'_> {
     /// Whether the manifest exists, which means that all Secrets were created.
     pub(super) fn has_manifest(&self) -> bool {
-        self.secrets.get(&ORDER[0]).is_some_and(|first| data(first).contains_key(MANIFEST))
+        self.manifest_bytes().is_some()
+    }
+
+    fn manifest_bytes(&self) -> Option<&[u8]> {
+        let holder = self.secrets.get(&MANIFEST_HOLDER)?;
+        Some(data(holder).get(MANIFEST)?.0.as_slice())
     }
 
     /// Verifies the Secrets, and returns the first Secret with the manifest added. `None` if the
@@ -57,7 +64,7 @@ impl Contents<'_> {
             data_identity: pki_age::Identity::generate_text(),
         };
 
-        let Some(mut first) = self.secrets.get(&ORDER[0]).cloned() else { return Ok(None) };
+        let Some(mut first) = self.secrets.get(&MANIFEST_HOLDER).cloned() else { return Ok(None) };
         first.data.get_or_insert_default().insert(MANIFEST.to_owned(), ByteString(json(&manifest)));
         Ok(Some(first))
     }
@@ -112,8 +119,7 @@ impl Contents<'_> {
 
     /// SHA-256 of the manifest, or an empty string if there is no manifest yet.
     fn manifest_hash(&self) -> String {
-        let first = self.secrets.get(&ORDER[0]);
-        first.and_then(|first| data(first).get(MANIFEST)).map_or_else(String::new, |it| manifest_hash(&it.0))
+        self.manifest_bytes().map_or_else(String::new, manifest_hash)
     }
 
     /// Decodes one Secret. The caller must verify the checksum.
@@ -127,37 +133,36 @@ impl Contents<'_> {
         };
         let checksum = if data.contains_key(CHECKSUM) { Some(self.text(id, data, CHECKSUM)?) } else { None };
 
-        let mut keys = match id {
-            KeySetId::Shared(set) => self.shared_keys(id, set, data)?,
+        match id {
+            KeySetId::Shared(set) => {
+                Ok(StoredKeys { keys: self.shared_keys(id, set, data)?, rotation, checksum })
+            }
             // An initial CA has only a certificate and a key.
             KeySetId::Authority(_) if checksum.is_none() => {
                 let certificate = self.text(id, data, files::LEAF_CERTIFICATE)?;
                 let key = self.text(id, data, files::LEAF_KEY)?;
-                return Ok(StoredKeys { rotation, ..StoredKeys::initial_authority(certificate, key) });
+                Ok(StoredKeys { rotation, ..StoredKeys::initial_authority(certificate, key) })
             }
             // Every rotated CA has the entries of the cluster-signing set, and its bundle.
-            KeySetId::Authority(_) => self.shared_keys(id, SharedKeySet::ClusterSigning, data)?,
-        };
-
-        if let KeySetId::Authority(_) = id {
-            keys.files.insert(StoredKeys::BUNDLE.to_owned(), self.text(id, data, StoredKeys::BUNDLE)?);
+            KeySetId::Authority(_) => {
+                let mut keys = self.shared_keys(id, SharedKeySet::ClusterSigning, data)?;
+                keys.files.insert(StoredKeys::BUNDLE.to_owned(), self.text(id, data, StoredKeys::BUNDLE)?);
+                Ok(StoredKeys { keys, rotation, checksum })
+            }
         }
-        Ok(StoredKeys { keys, rotation, checksum })
     }
 
     /// Parses the manifest in the first Secret. Returns `None` if it has not been written yet.
     pub(super) fn manifest(&self) -> Result<Option<Manifest>, SecretStoreError> {
-        let Some(content) = self.secrets.get(&ORDER[0]).and_then(|first| data(first).get(MANIFEST)) else {
-            return Ok(None);
-        };
-        if let Some(found) = other_format(&content.0) {
-            let secret = (self.named)(ORDER[0]);
+        let Some(content) = self.manifest_bytes() else { return Ok(None) };
+        if let Some(found) = other_format(content) {
+            let secret = (self.named)(MANIFEST_HOLDER);
             return Err(SecretStoreError::Version { secret, found, known: FORMAT_VERSION });
         }
 
-        serde_json::from_slice(&content.0)
+        serde_json::from_slice(content)
             .map(Some)
-            .map_err(|error| self.damaged(ORDER[0], format!("{MANIFEST}: {error}")))
+            .map_err(|error| self.damaged(MANIFEST_HOLDER, format!("{MANIFEST}: {error}")))
     }
 
     fn invalid_pair(&self, id: KeySetId, error: PairError) -> SecretStoreError {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use base_names::Component;
 use base_names::labels::selector;
 use base_wait::jitter;
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt as _};
@@ -32,6 +33,14 @@ use crate::key_set_id::KeySetId;
 const POLL_INTERVAL: Duration = Duration::from_secs(20);
 /// The time between reads of a record that does not exist yet.
 const RECORD_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The result of updating the owners of the records.
+struct RecordsPass {
+    has_written: bool,
+    /// The names of the records that need an owner but do not exist yet, because the etcd and API
+    /// server supervisors create them after the keys.
+    missing: Vec<String>,
+}
 
 impl Release {
     /// Reconciles the Secrets forever. Only the first Secret is watched, and the others are polled.
@@ -131,7 +140,7 @@ impl Release {
     ) -> Result<Reconciled, ReconcileError> {
         // Without an anchor, the steps below remove the owner, so the objects survive an uninstall.
         let anchor = if self.owner.keep_state { None } else { self.owner.reference().await? };
-        let mut outcome = Reconciled::UpToDate;
+        let mut has_written = false;
         let mut modified = Vec::new();
 
         for id in ORDER {
@@ -147,7 +156,7 @@ impl Release {
             let Some(mut secret) = found else {
                 store.write(id, known).await?;
                 tracing::warn!(secret = name, "restored a deleted key Secret");
-                outcome = Reconciled::Written;
+                has_written = true;
                 continue;
             };
 
@@ -157,14 +166,16 @@ impl Release {
             if !is_known {
                 modified.push(store.named(id));
             }
-            self.own(&mut secret, anchor.as_ref(), &mut outcome).await?;
+            has_written |= self.update_owner(&mut secret, anchor.as_ref()).await?;
         }
 
-        missing.send_replace(self.own_records(anchor.as_ref(), &mut outcome).await?);
+        let records = self.own_records(anchor.as_ref()).await?;
+        has_written |= records.has_written;
+        missing.send_replace(records.missing);
         self.own_claims(anchor.as_ref()).await?;
 
         if modified.is_empty() {
-            return Ok(outcome);
+            return Ok(if has_written { Reconciled::Written } else { Reconciled::UpToDate });
         }
         Err(ReconcileError::Blocked(format!(
             "Secret {} was modified, and this replica still uses the keys that it read earlier; restore \
@@ -175,23 +186,18 @@ impl Release {
         )))
     }
 
-    /// Sets the owner of the records. Returns the names of those that need an owner but do not exist
-    /// yet, because the etcd and API server supervisors create them after the keys.
-    async fn own_records(
-        &self,
-        anchor: Option<&OwnerReference>,
-        outcome: &mut Reconciled,
-    ) -> Result<Vec<String>, ReconcileError> {
-        let mut awaited = Vec::new();
+    /// Sets or removes the anchor as the owner of the records.
+    async fn own_records(&self, anchor: Option<&OwnerReference>) -> Result<RecordsPass, ReconcileError> {
+        let mut pass = RecordsPass { has_written: false, missing: Vec::new() };
         let records = [self.objects.cluster_record(), self.objects.version_record()];
         for name in records.into_iter().chain(self.settings_record.clone()) {
             match find::<ConfigMap>(&self.api, &name).await? {
-                Some(mut record) => self.own(&mut record, anchor, outcome).await?,
-                None if anchor.is_some() => awaited.push(name),
+                Some(mut record) => pass.has_written |= self.update_owner(&mut record, anchor).await?,
+                None if anchor.is_some() => pass.missing.push(name),
                 None => {}
             }
         }
-        Ok(awaited)
+        Ok(pass)
     }
 
     /// Returns the claims of etcd's StatefulSet, which are named `data-<StatefulSet>-<ordinal>`. The
@@ -222,33 +228,30 @@ impl Release {
         Ok(())
     }
 
-    /// Sets or removes the anchor as the owner of `object`. A write sets `outcome` to `Written`.
-    async fn own<K: Object + Resource<DynamicType = ()>>(
+    /// Sets or removes the anchor as the owner of `object`. Returns whether it needed a write.
+    async fn update_owner<K: Object + Resource<DynamicType = ()>>(
         &self,
         object: &mut K,
         anchor: Option<&OwnerReference>,
-        outcome: &mut Reconciled,
-    ) -> Result<(), ReconcileError> {
+    ) -> Result<bool, ReconcileError> {
         if !self.owner.apply(object.meta_mut(), anchor) {
-            return Ok(());
+            return Ok(false);
         }
 
-        *outcome = Reconciled::Written;
         written(replace(&self.api, object).await.map(drop))?;
 
         let kind = K::kind(&());
         let name = object.meta().name.clone();
         tracing::info!(%kind, name, keep_state = self.owner.keep_state, "updated owner references");
-        Ok(())
+        Ok(true)
     }
 }
 
 /// Whether a Secret holds the known keys, ignoring the manifest.
 fn same_keys(found: Option<&Data>, known: &Data) -> bool {
-    let keys = |data: &Data| {
-        let mut keys = data.clone();
-        keys.remove(MANIFEST);
-        keys
-    };
-    found.is_some_and(|found| keys(found) == keys(known))
+    found.is_some_and(|found| key_entries(found).eq(key_entries(known)))
+}
+
+fn key_entries(data: &Data) -> impl Iterator<Item = (&String, &ByteString)> {
+    data.iter().filter(|(name, _)| *name != MANIFEST)
 }

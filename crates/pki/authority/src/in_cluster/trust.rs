@@ -97,16 +97,16 @@ impl Release {
     ) -> Result<Reconciled, ReconcileError> {
         keys.refresh_due.notify_one();
 
-        let compared = self.store().compare(published).await;
-        match compared {
-            Ok(()) => self.rolled_back.set(false),
-            Err(SecretStoreError::Rollback { .. }) => self.rolled_back.set(true),
-            // A failed read leaves the state unchanged.
-            Err(_) => {}
-        }
-
-        match compared {
-            Ok(()) => Ok(Reconciled::Requeue),
+        match self.store().compare(published).await {
+            Ok(()) => {
+                self.rolled_back.set(false);
+                Ok(Reconciled::Requeue)
+            }
+            Err(error @ SecretStoreError::Rollback { .. }) => {
+                self.rolled_back.set(true);
+                Err(ReconcileError::Blocked(base_telemetry::error_chain(&error)))
+            }
+            // A failed read leaves `rolled_back` unchanged.
             Err(SecretStoreError::Api(error)) => Err(error.into()),
             Err(error) => Err(ReconcileError::Blocked(base_telemetry::error_chain(&error))),
         }

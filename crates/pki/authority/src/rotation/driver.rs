@@ -27,7 +27,7 @@ use super::planner::{
     Confirmation, Position, Stage, Step, WaitTimes, is_hidden, step, unreachable_instance, waits_for_timer,
 };
 use super::poll_schedule::PollSchedule;
-use super::stage_timer::{DisplayClock, Moment, StageTimers, is_checkpoint_due};
+use super::stage_timer::{ClockReading, DisplayClock, Moment, StageTimers, is_checkpoint_due};
 use super::stored::StoredKeys;
 use super::transition::{KeyPolicy, next_stage_with};
 use crate::key_set_id::KeySetId;
@@ -119,16 +119,26 @@ struct LastPoll {
     schedule: PollSchedule,
 }
 
+/// What a poll means for the timer of the current stage.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TimerState {
+    Running,
+    /// External clients cannot see the new key yet, so their notice period does not pass.
+    Paused,
+    /// The instances cannot be listed.
+    Unknown,
+}
+
 /// What follows from a poll.
 struct Plan {
     step: Step,
-    /// Whether external clients cannot see the new key yet. The stage's timer then pauses, because
-    /// it measures their notice period. `None` if the instances are unknown.
-    hidden: Option<bool>,
+    timer: TimerState,
     /// Whether the rotation waits only for time to pass, so that polls can be rare.
-    is_timer: bool,
+    waits_for_timer: bool,
     /// The failure that keeps the rotation from advancing, if no instance can report it itself.
     obstacle: Option<String>,
+    /// The number of the old CA, once no instance trusts it anymore.
+    dropped_authority: Option<u64>,
 }
 
 impl Plan {
@@ -182,14 +192,14 @@ impl<P: RotationBackend> Rotations<P> {
     /// Runs rotations forever. Safe to drop at any time, because all progress is stored.
     pub(crate) async fn run(&self) -> Infallible {
         loop {
-            let desired = self.backend.desired().map(|desired| desired.or(self.settings.desired));
+            let desired = self.backend.desired().map(|desired| desired.highest_with(self.settings.desired));
             if let Ok(desired) = &desired {
                 self.keys.raise_admin_kubeconfig(desired.admin_kubeconfig);
             }
 
             for target in RotationTarget::ALL {
                 let now = self.moment();
-                let Some(position) = self.position(target, now) else { continue };
+                let Some(position) = self.observe_position(target, now) else { continue };
                 match &desired {
                     Ok(desired) => {
                         let number = desired.of(target);
@@ -213,22 +223,22 @@ impl<P: RotationBackend> Rotations<P> {
         Moment { monotonic: self.started.elapsed(), wall: OffsetDateTime::now_utc() }
     }
 
-    /// The position of the least advanced key set of a target.
-    fn position(&self, target: RotationTarget, now: Moment) -> Option<Position> {
+    /// Updates the stage timers of a target. Returns the position of its least advanced key set.
+    fn observe_position(&self, target: RotationTarget, now: Moment) -> Option<Position> {
         let wait_times = self.wait_times(target);
         let mut timers = self.timers.borrow_mut();
         let mut positions: Vec<Position> = Vec::new();
         for id in KeySetId::of(target) {
             let Some(stored) = self.keys.stored(*id).map(|stored| stored.stored_position()) else { continue };
-            let elapsed = timers.elapsed(*id, &stored, wait_times.at(stored.position.stage), now);
+            let elapsed = timers.observe(*id, &stored, wait_times.at(stored.position.stage), now);
             positions.push(Position { elapsed, ..stored.position });
         }
 
-        let first = *positions.iter().min_by_key(|position| position.milestone())?;
+        let least_advanced = *positions.iter().min_by_key(|position| position.milestone())?;
         // Key sets enter a stage one after another, so use the shortest elapsed time. Key sets that
         // are already in a later stage are ignored.
-        let same_stage = positions.iter().filter(|it| it.milestone() == first.milestone());
-        Some(Position { elapsed: same_stage.filter_map(|position| position.elapsed).min(), ..first })
+        let same_stage = positions.iter().filter(|it| it.milestone() == least_advanced.milestone());
+        Some(Position { elapsed: same_stage.filter_map(|position| position.elapsed).min(), ..least_advanced })
     }
 
     /// Takes one step of a rotation toward key number `desired`. Returns what the rotation is waiting
@@ -247,9 +257,10 @@ impl<P: RotationBackend> Rotations<P> {
         }
 
         let plan = self.poll_and_plan(target, position, desired, now).await;
-        if let Some(hidden) = plan.hidden {
+        if plan.timer != TimerState::Unknown {
+            let is_paused = plan.timer == TimerState::Paused;
             for id in KeySetId::of(target) {
-                self.timers.borrow_mut().set_paused(*id, hidden, self.moment());
+                self.timers.borrow_mut().set_paused(*id, is_paused, self.moment());
             }
         }
 
@@ -259,7 +270,7 @@ impl<P: RotationBackend> Rotations<P> {
                 self.report_obstacle(target, plan.obstacle);
 
                 // The elapsed time is stored only if the poll has shown whether the timer should run.
-                if plan.hidden.is_some() {
+                if plan.timer != TimerState::Unknown {
                     self.store_checkpoint(target, position).await;
                 }
                 return Some(awaited);
@@ -267,9 +278,9 @@ impl<P: RotationBackend> Rotations<P> {
             Step::Enter(stage) => stage,
         };
 
-        let now = OffsetDateTime::now_utc();
+        let entered_at = OffsetDateTime::now_utc();
         for id in KeySetId::of(target) {
-            if let Err(reason) = self.enter(*id, position, stage, now).await {
+            if let Err(reason) = self.enter(*id, position, stage, entered_at).await {
                 self.report_obstacle(target, Some(format!("is waiting for {reason}")));
                 return Some(reason);
             }
@@ -305,6 +316,7 @@ impl<P: RotationBackend> Rotations<P> {
     ) -> Plan {
         if let Some(last) = self.polls.borrow().get(&target) {
             let plan = self.plan(target, position, desired, &last.statuses, now);
+            self.request_authority_removal(&plan);
             if !last.schedule.is_due(plan.awaited(), now.monotonic) {
                 return plan;
             }
@@ -312,12 +324,22 @@ impl<P: RotationBackend> Rotations<P> {
 
         let statuses = self.backend.instances(target).await;
         let plan = self.plan(target, position, desired, &statuses, now);
+        self.request_authority_removal(&plan);
 
         let mut polls = self.polls.borrow_mut();
         let mut schedule = polls.remove(&target).map(|last| last.schedule).unwrap_or_default();
-        schedule.polled(plan.awaited(), plan.is_timer, now.monotonic);
+        schedule.polled(plan.awaited(), plan.waits_for_timer, now.monotonic);
         polls.insert(target, LastPoll { statuses, schedule });
         plan
+    }
+
+    /// Has the number of the plan's dropped CA published, if there is one. cluster-bootstrap then
+    /// removes that CA from `extension-apiserver-authentication`. Any earlier, an API server would
+    /// have written it back.
+    fn request_authority_removal(&self, plan: &Plan) {
+        if let Some(number) = plan.dropped_authority {
+            self.dropped_authority.set(Some(number));
+        }
     }
 
     /// Asks the planner for the next step, and adds the waits that only one target has.
@@ -334,7 +356,13 @@ impl<P: RotationBackend> Rotations<P> {
             Err(error) => {
                 let step = Step::Wait(format!("the list of instances: {}", error.summary()));
                 let obstacle = Some(format!("cannot list the instances: {}", error.summary()));
-                return Plan { step, hidden: None, is_timer: false, obstacle };
+                return Plan {
+                    step,
+                    timer: TimerState::Unknown,
+                    waits_for_timer: false,
+                    obstacle,
+                    dropped_authority: None,
+                };
             }
         };
 
@@ -343,23 +371,32 @@ impl<P: RotationBackend> Rotations<P> {
         // The highest generation with which an instance reports having re-encrypted etcd's data.
         let rewritten = statuses.iter().filter_map(InstanceStatus::rewritten).max();
         let wait_times = self.wait_times(target);
-        let planned =
-            step(target, position, desired, &confirmations, rewritten, self.display_time(now), wait_times);
+        let display_time = self.advance_display_clock(now);
+        let planned = step(target, position, desired, &confirmations, rewritten, display_time, wait_times);
 
+        let mut dropped_authority = None;
         let next = match target {
             RotationTarget::ServiceAccount => planned,
             RotationTarget::Encryption => wait_for_stored_objects(planned, position.generation, statuses),
             RotationTarget::CertificateAuthorities => {
-                self.wait_for_hosted_cluster(planned, position, desired, statuses)
+                match self.wait_for_nodes_if_enabled(planned, position.stage, statuses) {
+                    Step::Enter(Stage::Settled) => {
+                        dropped_authority = Some(position.key);
+                        settle_after_authority_removal(position, desired, statuses)
+                    }
+                    other => other,
+                }
             }
         };
 
-        let is_timer = waits_for_timer(target, position, &confirmations, wait_times);
+        let is_key_hidden = is_hidden(target, position, &confirmations, wait_times);
+        let only_time_remains = waits_for_timer(target, position, &confirmations, wait_times);
         Plan {
             step: next,
-            hidden: Some(is_hidden(target, position, &confirmations, wait_times)),
-            is_timer,
-            obstacle: if is_timer { None } else { unreachable_instance(target, &confirmations) },
+            timer: if is_key_hidden { TimerState::Paused } else { TimerState::Running },
+            waits_for_timer: only_time_remains,
+            obstacle: if only_time_remains { None } else { unreachable_instance(target, &confirmations) },
+            dropped_authority,
         }
     }
 
@@ -382,37 +419,18 @@ impl<P: RotationBackend> Rotations<P> {
         Confirmation { name: status.name.clone(), component: status.component, confirmed }
     }
 
-    /// Amends the `next` step of a CA rotation, which also waits for the nodes and for the removal of
-    /// the old CA from the hosted cluster. Requests that removal once it is due.
-    fn wait_for_hosted_cluster(
-        &self,
-        mut next: Step,
-        position: &Position,
-        desired: u64,
-        statuses: &[InstanceStatus],
-    ) -> Step {
+    /// Amends the `next` step of a CA rotation for the nodes that depend on the old CA.
+    fn wait_for_nodes_if_enabled(&self, next: Step, stage: Stage, statuses: &[InstanceStatus]) -> Step {
         if self.settings.wait_for_nodes {
-            next = wait_for_nodes(next, position.stage, &nodes(statuses, &self.keys));
+            wait_for_nodes(next, stage, &nodes(statuses, &self.keys))
+        } else {
+            next
         }
-        if next != Step::Enter(Stage::Settled) {
-            return next;
-        }
-
-        // Publishing this number makes cluster-bootstrap remove the old CA from
-        // `extension-apiserver-authentication`. Until now, an API server would have written it back.
-        self.dropped_authority.set(Some(position.key));
-
-        // A tenant can block the removal, but must not block the next rotation with it.
-        let is_next_requested = desired > position.in_use();
-        if !is_next_requested && !is_authority_removed(position.key, statuses) {
-            return Step::Wait(AUTHORITY_REMOVAL.to_owned());
-        }
-        next
     }
 
-    /// Converts a moment to the wall-clock time for status messages.
-    fn display_time(&self, moment: Moment) -> OffsetDateTime {
-        let (now, jump) = self.clock.borrow_mut().now(moment);
+    /// Returns the wall-clock time for status messages, and logs a jump of the system clock.
+    fn advance_display_clock(&self, moment: Moment) -> OffsetDateTime {
+        let ClockReading { now, jump } = self.clock.borrow_mut().advance(moment);
         if let Some(by) = jump {
             tracing::warn!(
                 %by,
@@ -499,7 +517,7 @@ impl<P: RotationBackend> Rotations<P> {
     /// The generations and signers to publish.
     pub(crate) fn published(&self) -> PublishedGenerations {
         let retired_authority = self.retired_authority();
-        let encryption = self.position(RotationTarget::Encryption, self.moment());
+        let encryption = self.observe_position(RotationTarget::Encryption, self.moment());
         let wait_times = self.wait_times(RotationTarget::Encryption);
 
         PublishedGenerations {
@@ -516,7 +534,7 @@ impl<P: RotationBackend> Rotations<P> {
     /// The number of the newest CA that is no longer trusted, or `None` if no CA was retired yet.
     fn retired_authority(&self) -> Option<u64> {
         // The rotation to CA `key` has retired the CA before it. The first CA has the number 1.
-        let position = self.position(RotationTarget::CertificateAuthorities, self.moment());
+        let position = self.observe_position(RotationTarget::CertificateAuthorities, self.moment());
         let by_finished_rotation = position.filter(|it| it.key > 1).map(|it| it.key - 1);
 
         // `dropped_authority` is ahead of that in the last stage of a rotation, but does not survive
@@ -585,7 +603,7 @@ impl<P: RotationBackend> Rotations<P> {
 
     /// Reports a rotation's progress on `/statusz`, and logs it when it changes.
     fn report(&self, target: RotationTarget, desired: u64, waiting_for: Option<String>) {
-        let Some(position) = self.position(target, self.moment()) else { return };
+        let Some(position) = self.observe_position(target, self.moment()) else { return };
         let in_progress = waiting_for.is_some() || !position.is_idle(desired);
 
         if target == RotationTarget::ServiceAccount {
@@ -634,6 +652,17 @@ impl<P: RotationBackend> Rotations<P> {
         if self.registry.document().state == State::Running {
             self.registry.reason(&parts.join("; "));
         }
+    }
+}
+
+/// Ends a CA rotation once the old CA is removed from the hosted cluster. A tenant can block that
+/// removal, but must not block the next rotation with it.
+fn settle_after_authority_removal(position: &Position, desired: u64, statuses: &[InstanceStatus]) -> Step {
+    let is_next_requested = desired > position.in_use();
+    if is_next_requested || is_authority_removed(position.key, statuses) {
+        Step::Enter(Stage::Settled)
+    } else {
+        Step::Wait(AUTHORITY_REMOVAL.to_owned())
     }
 }
 

@@ -56,29 +56,45 @@ struct Timer {
     carried_over: Duration,
 }
 
+impl Timer {
+    /// Starts to time the stage of `position`, in which `carried_over` has already passed.
+    fn start(position: &Position, carried_over: Duration, now: Moment) -> Self {
+        Self {
+            key: position.key,
+            stage: position.stage,
+            started: now.monotonic,
+            paused_after: None,
+            carried_over,
+        }
+    }
+}
+
 impl StageTimers {
-    /// Returns the time that a key set has spent in its stage, which has a minimum duration of
-    /// `wait`. Returns `None` for the initial keys.
-    pub(crate) fn elapsed(
+    /// Records the stored position of a key set, and starts a timer if its stage is new. `wait` is
+    /// the minimum duration of that stage.
+    ///
+    /// Returns the time spent in the stage, or `None` for the initial keys.
+    pub(crate) fn observe(
         &mut self,
         id: KeySetId,
         stored: &StoredPosition,
         wait: Duration,
         now: Moment,
     ) -> Option<Duration> {
-        let Position { key, stage, elapsed, .. } = stored.position;
-        let checkpoint = elapsed.unwrap_or_default();
+        let position = &stored.position;
+        let checkpoint = position.elapsed.unwrap_or_default();
 
-        let start =
-            |carried_over| Timer { key, stage, started: now.monotonic, paused_after: None, carried_over };
         let timer = match self.0.entry(id) {
             // This process has just started, so no process has observed the time since the
             // checkpoint.
-            Entry::Vacant(vacant) => vacant.insert(start(checkpoint + unobserved(stored.at, wait, now.wall))),
+            Entry::Vacant(vacant) => {
+                let carried_over = checkpoint + unobserved(stored.at, wait, now.wall);
+                vacant.insert(Timer::start(position, carried_over, now))
+            }
             Entry::Occupied(occupied) => {
                 let known = occupied.into_mut();
-                if known.key != key || known.stage != stage {
-                    *known = start(checkpoint);
+                if known.key != position.key || known.stage != position.stage {
+                    *known = Timer::start(position, checkpoint, now);
                 }
                 known
             }
@@ -87,7 +103,7 @@ impl StageTimers {
         let observed = now.monotonic.saturating_sub(timer.started);
         // Another replica may have observed more time.
         timer.carried_over = timer.carried_over.max(checkpoint.saturating_sub(observed));
-        if elapsed.is_some() { Some(timer.carried_over + observed) } else { None }
+        if position.elapsed.is_some() { Some(timer.carried_over + observed) } else { None }
     }
 
     /// Pauses or resumes a key set's timer. Call it repeatedly during a pause: each call takes the
@@ -95,10 +111,10 @@ impl StageTimers {
     pub(crate) fn set_paused(&mut self, id: KeySetId, paused: bool, now: Moment) {
         let Some(timer) = self.0.get_mut(&id) else { return };
         let running = now.monotonic.saturating_sub(timer.started);
-        timer.paused_after = if paused { Some(timer.paused_after.unwrap_or(running)) } else { None };
+        let counted = if paused { timer.paused_after.unwrap_or(running) } else { running };
+        timer.paused_after = paused.then_some(counted);
 
         // Moving the start forward takes the paused time out of the count.
-        let counted = timer.paused_after.unwrap_or(running);
         timer.started = now.monotonic.saturating_sub(counted);
     }
 }
@@ -128,18 +144,26 @@ pub(crate) struct DisplayClock {
     started: Option<OffsetDateTime>,
 }
 
-impl DisplayClock {
-    /// Returns the time, and the size of a clock jump since the previous call.
-    pub(crate) fn now(&mut self, now: Moment) -> (OffsetDateTime, Option<time::Duration>) {
-        let started = now.wall - now.monotonic;
-        let jump = self.started.map(|known| started - known).filter(|jump| jump.abs() > JUMP);
-        let anchor = match self.started {
-            Some(known) if jump.is_none() => known,
-            _ => started,
-        };
+/// What the [`DisplayClock`] shows.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ClockReading {
+    pub(crate) now: OffsetDateTime,
+    /// How far the system clock has jumped since the previous reading, if it has.
+    pub(crate) jump: Option<time::Duration>,
+}
 
-        self.started = Some(anchor);
-        (anchor + now.monotonic, jump)
+impl DisplayClock {
+    /// Moves the clock to `moment`. If the system clock has jumped, adopts its new time.
+    pub(crate) fn advance(&mut self, moment: Moment) -> ClockReading {
+        let started_by_system_clock = moment.wall - moment.monotonic;
+        let started = *self.started.get_or_insert(started_by_system_clock);
+
+        let difference = started_by_system_clock - started;
+        if difference.abs() > JUMP {
+            self.started = Some(started_by_system_clock);
+            return ClockReading { now: moment.wall, jump: Some(difference) };
+        }
+        ClockReading { now: started + moment.monotonic, jump: None }
     }
 }
 
@@ -169,9 +193,9 @@ mod tests {
     fn a_clock_jump_does_not_affect_a_running_timer() {
         let mut timers = StageTimers::default();
         let begun = stored(Duration::ZERO, NOON);
-        timers.elapsed(KEY_SET, &begun, WAIT, at(Duration::ZERO, NOON));
+        timers.observe(KEY_SET, &begun, WAIT, at(Duration::ZERO, NOON));
         for wall in [NOON + 30 * 24 * HOUR, NOON - 30 * 24 * HOUR] {
-            assert_eq!(timers.elapsed(KEY_SET, &begun, WAIT, at(MINUTE, wall)), Some(MINUTE));
+            assert_eq!(timers.observe(KEY_SET, &begun, WAIT, at(MINUTE, wall)), Some(MINUTE));
         }
     }
 
@@ -179,7 +203,7 @@ mod tests {
     fn unobserved_time_counts_for_at_most_one_checkpoint_interval() {
         let seen = |wall| {
             let first = at(Duration::ZERO, wall);
-            StageTimers::default().elapsed(KEY_SET, &stored(3 * HOUR, NOON), WAIT, first).unwrap()
+            StageTimers::default().observe(KEY_SET, &stored(3 * HOUR, NOON), WAIT, first).unwrap()
         };
         assert_eq!(seen(NOON + 10 * MINUTE), 3 * HOUR + 10 * MINUTE);
         assert_eq!(seen(NOON + 30 * 24 * HOUR), 4 * HOUR);
@@ -191,13 +215,13 @@ mod tests {
         let mut timers = StageTimers::default();
         let initial = Position { key: 1, stage: Stage::Settled, elapsed: None, generation: 1 };
         let initial = StoredPosition { position: initial, at: None };
-        assert_eq!(timers.elapsed(KEY_SET, &initial, Duration::ZERO, at(HOUR, NOON)), None);
-        let elapsed = timers.elapsed(KEY_SET, &stored(Duration::ZERO, NOON - HOUR), WAIT, at(2 * HOUR, NOON));
+        assert_eq!(timers.observe(KEY_SET, &initial, Duration::ZERO, at(HOUR, NOON)), None);
+        let elapsed = timers.observe(KEY_SET, &stored(Duration::ZERO, NOON - HOUR), WAIT, at(2 * HOUR, NOON));
         assert_eq!(elapsed, Some(Duration::ZERO));
         // The time that the other replica has stored is not counted twice.
-        let elapsed = timers.elapsed(KEY_SET, &stored(HOUR, NOON), WAIT, at(179 * MINUTE, NOON));
+        let elapsed = timers.observe(KEY_SET, &stored(HOUR, NOON), WAIT, at(179 * MINUTE, NOON));
         assert_eq!(elapsed, Some(HOUR));
-        let elapsed = timers.elapsed(KEY_SET, &stored(HOUR, NOON), WAIT, at(3 * HOUR, NOON));
+        let elapsed = timers.observe(KEY_SET, &stored(HOUR, NOON), WAIT, at(3 * HOUR, NOON));
         assert_eq!(elapsed, Some(HOUR + MINUTE));
     }
 
@@ -206,7 +230,7 @@ mod tests {
         let (mut timers, begun) = (StageTimers::default(), stored(Duration::ZERO, NOON));
         let mut elapsed = |minutes, paused| {
             let now = at(minutes * MINUTE, NOON);
-            let elapsed = timers.elapsed(KEY_SET, &begun, WAIT, now).unwrap();
+            let elapsed = timers.observe(KEY_SET, &begun, WAIT, now).unwrap();
             timers.set_paused(KEY_SET, paused, now);
             elapsed
         };
@@ -229,7 +253,7 @@ mod tests {
             let mut timers = StageTimers::default();
             for minute in 0..7 {
                 let now = at(minute * MINUTE, wall + minute * MINUTE);
-                elapsed = timers.elapsed(KEY_SET, &id, WAIT, now).unwrap();
+                elapsed = timers.observe(KEY_SET, &id, WAIT, now).unwrap();
                 if is_checkpoint_due(elapsed, id.position.elapsed.unwrap(), WAIT) {
                     id = stored(elapsed, now.wall);
                     writes += 1;
@@ -259,11 +283,17 @@ mod tests {
     #[test]
     fn displayed_time_ignores_drift_but_follows_jumps() {
         let mut clock = DisplayClock::default();
-        assert_eq!(clock.now(at(HOUR, NOON)), (NOON, None));
+        assert_eq!(clock.advance(at(HOUR, NOON)), ClockReading { now: NOON, jump: None });
         let drifted = NOON + MINUTE + Duration::from_secs(1);
-        assert_eq!(clock.now(at(HOUR + MINUTE, drifted)), (NOON + MINUTE, None));
+        assert_eq!(
+            clock.advance(at(HOUR + MINUTE, drifted)),
+            ClockReading { now: NOON + MINUTE, jump: None }
+        );
         let jumped = NOON + 24 * HOUR;
-        assert_eq!(clock.now(at(HOUR + MINUTE, jumped)).1.map(time::Duration::whole_hours), Some(23));
-        assert_eq!(clock.now(at(HOUR + 2 * MINUTE, jumped + MINUTE)), (jumped + MINUTE, None));
+        assert_eq!(clock.advance(at(HOUR + MINUTE, jumped)).jump.map(time::Duration::whole_hours), Some(23));
+        assert_eq!(
+            clock.advance(at(HOUR + 2 * MINUTE, jumped + MINUTE)),
+            ClockReading { now: jumped + MINUTE, jump: None }
+        );
     }
 }

@@ -57,7 +57,7 @@ pub(crate) fn next_stage_with(
 ) -> Result<StoredKeys, TransitionError> {
     let position = before.position();
     // Both numbers may be incremented below.
-    if position.key.max(position.generation) == u64::MAX {
+    if position.key == u64::MAX || position.generation == u64::MAX {
         return Err(TransitionError::Exhausted(id));
     }
 
@@ -72,11 +72,15 @@ pub(crate) fn next_stage_with(
     }
 
     match id {
-        KeySetId::Authority(of) => authority(&mut keys, &mut rotation, of, to, &before.bundle(), now)?,
-        KeySetId::Shared(SharedKeySet::Encryption) => {
-            encryption(&mut keys, to, position.key, now, policy.retention)?;
+        KeySetId::Authority(authority) => {
+            advance_authority(&mut keys, &mut rotation, authority, to, &before.bundle(), now)?;
         }
-        KeySetId::Shared(_) => service_account(&mut keys, &mut rotation, to, policy.tokens)?,
+        KeySetId::Shared(SharedKeySet::Encryption) => {
+            advance_encryption(&mut keys, to, position.key, now, policy.retention)?;
+        }
+        KeySetId::Shared(_) => {
+            advance_service_account(&mut keys, &mut rotation, to, policy.tokens)?;
+        }
     }
 
     if to == Stage::Settled {
@@ -86,7 +90,7 @@ pub(crate) fn next_stage_with(
 }
 
 /// Advances the service account keys. The newest public key comes last.
-fn service_account(
+fn advance_service_account(
     keys: &mut SharedKeys,
     rotation: &mut Rotation,
     to: Stage,
@@ -102,8 +106,8 @@ fn service_account(
             // Prefer the requested algorithm, then that of the current key if it is supported.
             let algorithm = tokens.or_else(|| token_key::algorithm(keys)).unwrap_or_default();
             let next = token_key::generate(algorithm)?;
-            let verify = format!("{}{}", public_keys.concat(), next.public_key_pem());
-            keys.files.insert(SharedKeySet::VERIFY.to_owned(), verify);
+            let old_and_new = format!("{}{}", public_keys.concat(), next.public_key_pem());
+            keys.files.insert(SharedKeySet::VERIFY.to_owned(), old_and_new);
             rotation.next_signing_key = Some(next.serialize_pem());
         }
         Stage::Used => {
@@ -120,7 +124,7 @@ fn service_account(
 }
 
 /// Advances a CA. In a bundle with two certificates, the old certificate comes first.
-fn authority(
+fn advance_authority(
     keys: &mut SharedKeys,
     rotation: &mut Rotation,
     authority: Authority,
@@ -162,7 +166,7 @@ fn certificates(bundle: &str) -> Vec<String> {
 }
 
 /// Advances the encryption keys. `old` is the number of the key that is being replaced.
-fn encryption(
+fn advance_encryption(
     keys: &mut SharedKeys,
     to: Stage,
     old: u64,
@@ -186,7 +190,7 @@ fn encryption(
         Stage::Used if list.len() >= 2 => list.rotate_right(1),
         Stage::Used => return Err(missing("the next key")),
         Stage::Rejoining | Stage::Retiring | Stage::Dropped => {}
-        Stage::Settled => remove_expired(&mut list, now, retention),
+        Stage::Settled => retire_and_prune(&mut list, now, retention),
     }
 
     let content = String::from_utf8_lossy(&json(&list)).into_owned();
@@ -198,11 +202,13 @@ fn encryption(
 ///
 /// This happens only at the end of a rotation, and not on a timer. A restore of etcd can bring back
 /// data that needs a retired key, and only a rotation scans etcd for such data.
-fn remove_expired(list: &mut Vec<EncryptionKey>, now: OffsetDateTime, retention: Duration) {
+fn retire_and_prune(list: &mut Vec<EncryptionKey>, now: OffsetDateTime, retention: Duration) {
     let now = now.unix_timestamp();
-    let retired = list.split_off(list.len().min(1));
+    let mut keys = std::mem::take(list).into_iter();
+    let encrypting = keys.next();
+    list.extend(encrypting);
 
-    for mut key in retired {
+    for mut key in keys {
         let retired_at = *key.retired_at.get_or_insert(now);
         // A time in the future counts as no time at all.
         let age = u64::try_from(now.saturating_sub(retired_at)).unwrap_or(0);

@@ -15,6 +15,14 @@ use crate::{
 
 /// Longest delay between retries of a failed renewal.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// Delay before the first retry, unless the certificate's lifetime calls for a shorter one.
+const FIRST_BACKOFF: Duration = Duration::from_millis(500);
+/// The longest delay is the certificate's lifetime divided by this, but at least [`MIN_BACKOFF`]
+/// and at most [`MAX_BACKOFF`].
+const LIFETIME_FRACTION: u32 = 20;
+const MIN_BACKOFF: Duration = Duration::from_millis(200);
+/// The number of the admin kubeconfigs until the renewer has read a published number.
+pub(super) const FIRST_ADMIN_KUBECONFIG: u64 = 1;
 
 /// The renewal state of one certificate.
 pub(super) struct CertificateState {
@@ -46,8 +54,7 @@ impl CertificateState {
             observed,
             names: None,
             signer: None,
-            // The first admin group, until the renewer has read the published number.
-            organization: profile.organization(1),
+            organization: profile.organization(FIRST_ADMIN_KUBECONFIG),
             early: None,
             last_failure: None,
             failed_dependency: None,
@@ -75,7 +82,7 @@ impl CertificateState {
     }
 
     /// Records a failure. Returns whether it differs from the previous failure.
-    pub(super) fn failed(&mut self, message: String, dependency: Option<RenewalDependency>) -> bool {
+    pub(super) fn record_failure(&mut self, message: String, dependency: Option<RenewalDependency>) -> bool {
         self.next_attempt = Instant::now() + self.backoff.next_delay();
         let is_new = self.last_failure.as_ref() != Some(&message);
         self.last_failure = Some(message);
@@ -85,7 +92,7 @@ impl CertificateState {
 
     /// Clears the failure if renewal is no longer due, for example after the clock was corrected.
     /// Returns whether a failure was cleared.
-    pub(super) fn recovered(&mut self, instance: &str, now: OffsetDateTime) -> bool {
+    pub(super) fn clear_obsolete_failure(&mut self, instance: &str, now: OffsetDateTime) -> bool {
         if self.last_failure.is_none() || self.renewal_reason(instance, now).is_some() {
             return false;
         }
@@ -98,14 +105,17 @@ impl CertificateState {
     }
 
     /// Records a newly stored certificate.
-    pub(super) fn replaced(&mut self, info: CertificateInfo, instance: &str, now: OffsetDateTime) {
+    pub(super) fn record_replacement(&mut self, info: CertificateInfo, instance: &str, now: OffsetDateTime) {
         self.observed = Observed::Certificate(info);
         if let Some(reason) = self.renewal_reason(instance, now) {
             // Back off, because the next certificate would be no better. Either the CA's clock is
             // far behind the local clock, or its replicas do not agree yet.
             let clock =
                 if reason == RenewalReason::HalfLifePassed { "; check this machine's clock" } else { "" };
-            self.failed(format!("the new certificate is already due for renewal: {reason}{clock}"), None);
+            self.record_failure(
+                format!("the new certificate is already due for renewal: {reason}{clock}"),
+                None,
+            );
         } else {
             self.last_failure = None;
             self.failed_dependency = None;
@@ -150,11 +160,11 @@ fn backoff(observed: &Observed) -> Backoff {
         Observed::Certificate(info) => {
             let lifetime =
                 Duration::try_from(info.not_after - info.not_before - BACKDATED).unwrap_or_default();
-            (lifetime / 20).clamp(Duration::from_millis(200), MAX_BACKOFF)
+            (lifetime / LIFETIME_FRACTION).clamp(MIN_BACKOFF, MAX_BACKOFF)
         }
         Observed::Missing | Observed::Unreadable(_) => MAX_BACKOFF,
     };
-    Backoff::new(Duration::from_millis(500).min(longest), longest)
+    Backoff::new(FIRST_BACKOFF.min(longest), longest)
 }
 
 #[cfg(test)]
@@ -190,7 +200,7 @@ mod tests {
         let mut renewals = 0;
         for _second in 0..3600 {
             if cert.due("etcd-0", NOW).is_some() {
-                cert.replaced(issued(NOW - 40 * HOUR), "etcd-0", NOW);
+                cert.record_replacement(issued(NOW - 40 * HOUR), "etcd-0", NOW);
                 renewals += 1;
             }
             tokio::time::advance(Duration::from_secs(1)).await;
@@ -202,7 +212,7 @@ mod tests {
         // The clock is corrected.
         tokio::time::advance(2 * MAX_BACKOFF).await;
         assert!(cert.due("etcd-0", NOW).is_some());
-        cert.replaced(issued(NOW), "etcd-0", NOW);
+        cert.record_replacement(issued(NOW), "etcd-0", NOW);
         assert_eq!((cert.due("etcd-0", NOW), cert.status().unwrap().last_failure), (None, None));
     }
 
@@ -216,10 +226,10 @@ mod tests {
 
         let ahead = NOW + 40 * HOUR;
         assert_eq!(cert.due("etcd-0", ahead), Some(RenewalReason::HalfLifePassed));
-        cert.failed("no answer".to_owned(), Some(RenewalDependency::CertificateAuthority));
-        assert!(!cert.recovered("etcd-0", ahead), "renewal is still due during backoff");
+        cert.record_failure("no answer".to_owned(), Some(RenewalDependency::CertificateAuthority));
+        assert!(!cert.clear_obsolete_failure("etcd-0", ahead), "renewal is still due during backoff");
         assert!(cert.status().unwrap().last_failure.is_some());
-        assert!(cert.recovered("etcd-0", NOW) && !cert.recovered("etcd-0", NOW));
+        assert!(cert.clear_obsolete_failure("etcd-0", NOW) && !cert.clear_obsolete_failure("etcd-0", NOW));
         assert_eq!(cert.status().unwrap().last_failure, None);
         assert_eq!(cert.status().unwrap().failed_dependency, None);
     }

@@ -52,8 +52,12 @@ impl Document {
 
     /// Merges `value` into a key such as `etcd.replicas`.
     pub fn set(&mut self, key: &str, value: impl Into<Value>) {
-        let wrap = |inner, name: &str| Map::from_iter([(name.to_owned(), inner)]).into();
-        if let Value::Object(keys) = key.rsplit('.').fold(value.into(), wrap) {
+        // `etcd.replicas` becomes `{etcd: {replicas: value}}`, built from the inside out.
+        let mut nested: Value = value.into();
+        for name in key.rsplit('.') {
+            nested = Value::Object(Map::from_iter([(name.to_owned(), nested)]));
+        }
+        if let Value::Object(keys) = nested {
             self.merge(Self(keys));
         }
     }
@@ -88,9 +92,7 @@ impl Document {
 
     /// Returns the keys that apply only to Pods and differ from their defaults.
     pub fn pod_only_keys(&self) -> Result<Vec<String>, ConfigError> {
-        let mut found = Vec::new();
-        resolve(&mut self.0.clone(), &Self::defaults()?.0, "", &mut found);
-        Ok(found)
+        Ok(self.resolve_with(&Self::defaults()?).changed_pod_only_keys)
     }
 
     /// Returns the first key of this document that does not have `scope`, if any.
@@ -103,16 +105,29 @@ impl Document {
         reject_private_keys(&self.0, "")?;
 
         let defaults = Self::defaults()?;
-        let mut keys = self.0.clone();
-        let mut pod_only = Vec::new();
-        resolve(&mut keys, &defaults.0, "", &mut pod_only);
+        let Resolved { keys, changed_pod_only_keys } = self.resolve_with(&defaults);
 
         // These keys have no field in `Config`, so deserialization cannot find a misspelling in them.
-        for key in pod_only {
+        for key in changed_pod_only_keys {
             reject_unknown_keys(self.get(&key), defaults.get(&key), &key)?;
         }
         Ok(keys.into())
     }
+
+    fn resolve_with(&self, defaults: &Self) -> Resolved {
+        let mut keys = self.0.clone();
+        let mut changed_pod_only_keys = Vec::new();
+        resolve_section(&mut keys, &defaults.0, "", &mut changed_pod_only_keys);
+        Resolved { keys, changed_pod_only_keys }
+    }
+}
+
+/// A document that is merged with the defaults.
+struct Resolved {
+    /// All keys, except those that apply only to Pods.
+    keys: Map<String, Value>,
+    /// The keys that apply only to Pods, and differ from their defaults.
+    changed_pod_only_keys: Vec<String>,
 }
 
 fn merge(base: &mut Map<String, Value>, later: Map<String, Value>) {
@@ -126,7 +141,7 @@ fn merge(base: &mut Map<String, Value>, later: Map<String, Value>) {
 
 /// Fills the defaults into the section `parent`, and removes the keys that apply only to Pods.
 /// Those that differ from their defaults are added to `pod_only`.
-fn resolve(
+fn resolve_section(
     given: &mut Map<String, Value>,
     defaults: &Map<String, Value>,
     parent: &str,
@@ -154,7 +169,9 @@ fn resolve(
             Some(value) => value,
         };
         match (&mut value, default) {
-            (Value::Object(given), Value::Object(defaults)) => resolve(given, defaults, &key, pod_only),
+            (Value::Object(inner), Value::Object(inner_defaults)) => {
+                resolve_section(inner, inner_defaults, &key, pod_only);
+            }
             // An empty default marks an optional key, which `Config` reads as `None`.
             (value, _) if *value == "" && *default == "" => *value = Value::Null,
             _ => {}
@@ -208,11 +225,19 @@ fn reset_sections(given: &Map<String, Value>, defaults: &Map<String, Value>, par
 }
 
 fn key_outside(keys: &Map<String, Value>, parent: &str, scope: Scope) -> Option<String> {
-    keys.iter().find_map(|(name, value)| match (join(parent, name), value) {
-        (key, _) if scope.keys().any(|allowed| allowed == key) => None,
-        (key, Value::Object(inner)) => key_outside(inner, &key, scope),
-        (key, _) => Some(key),
-    })
+    for (name, value) in keys {
+        let key = join(parent, name);
+        // A scope also holds for all keys below its key.
+        if scope.keys().any(|allowed| allowed == key) {
+            continue;
+        }
+
+        let Value::Object(inner) = value else { return Some(key) };
+        if let Some(outside) = key_outside(inner, &key, scope) {
+            return Some(outside);
+        }
+    }
+    None
 }
 
 /// Finds misspelled keys in a value that has no type. Maps that take any key are not checked.

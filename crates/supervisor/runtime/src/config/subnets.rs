@@ -8,11 +8,13 @@ use crate::config::values::Network;
 
 const SERVICES: &str = "network.serviceSubnets";
 const PODS: &str = "network.podSubnets";
+/// The host bits of the 8 addresses that the first Service subnet needs.
+const MIN_HOST_BITS: u8 = 3;
 
 /// Applies the limits of kube-apiserver's `ServiceIPRange` and `NewIPAllocator`.
-pub(crate) fn service_subnets(network: &Network) -> Result<(), ConfigError> {
+pub(crate) fn check_service_subnets(network: &Network) -> Result<(), ConfigError> {
     let subnets = &network.service_subnets;
-    ranges(SERVICES, subnets)?;
+    check_ranges(SERVICES, subnets)?;
 
     for subnet in subnets {
         let shortest = if is_v4(subnet) { 2 } else { 64 };
@@ -20,15 +22,15 @@ pub(crate) fn service_subnets(network: &Network) -> Result<(), ConfigError> {
         ensure(subnet.prefix_len() >= shortest, SERVICES, problem)?;
     }
 
-    let has_room = subnets.first().is_some_and(|it| it.max_prefix_len() - it.prefix_len() >= 3);
+    let has_room = subnets.first().is_some_and(|it| it.max_prefix_len() - it.prefix_len() >= MIN_HOST_BITS);
     ensure(has_room, SERVICES, "the first range needs at least 8 addresses; use a range such as 10.96.0.0/16")
 }
 
 /// Checks that nodes can get Pod CIDRs, and that Pods can reach Services. `arguments` are those of
 /// kube-controller-manager, which can change the size of a node's CIDR.
-pub(crate) fn pod_subnets(network: &Network, arguments: &[String]) -> Result<(), ConfigError> {
+pub(crate) fn check_pod_subnets(network: &Network, arguments: &[String]) -> Result<(), ConfigError> {
     let Network { service_subnets: services, pod_subnets: pods, .. } = network;
-    ranges(PODS, pods)?;
+    check_ranges(PODS, pods)?;
 
     for pod in pods {
         // A Service range inside the Pod range is allowed. kube-controller-manager skips that part.
@@ -68,7 +70,7 @@ fn mask_size(arguments: &[String], flag: &str) -> Option<u8> {
 }
 
 /// Applies the rules that Service and Pod subnets share.
-fn ranges(key: &str, subnets: &[IpNet]) -> Result<(), ConfigError> {
+fn check_ranges(key: &str, subnets: &[IpNet]) -> Result<(), ConfigError> {
     let ipv4 = subnets.iter().filter(|it| is_v4(it)).count();
     ensure(ipv4 <= 1 && subnets.len() - ipv4 <= 1, key, "use at most one IPv4 range and one IPv6 range")?;
 

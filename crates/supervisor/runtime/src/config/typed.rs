@@ -73,6 +73,21 @@ pub struct Config {
     pub advertise: Advertise,
 }
 
+/// The settings that every component with an upstream binary has.
+#[derive(Debug, Clone, Copy)]
+pub struct Section<'a> {
+    /// The key of the component's section, such as `apiServer`.
+    pub key: &'static str,
+    pub extra_args: &'a [String],
+    pub supervision: &'a Supervision,
+}
+
+impl<'a> Section<'a> {
+    fn new(key: &'static str, extra_args: &'a [String], supervision: &'a Supervision) -> Self {
+        Self { key, extra_args, supervision }
+    }
+}
+
 impl Config {
     /// Merges `document` with the defaults. Fails for an unknown key or a wrong type.
     ///
@@ -137,29 +152,34 @@ impl Config {
         SocketAddr::new(self.listen_address, self.instance.ports.secure.unwrap_or(standard_port))
     }
 
-    /// Returns the key of a supervised component's section, its `extraArgs` and its `supervision`.
-    /// Returns `None` for a component without an upstream binary.
-    pub fn section(&self, component: Component) -> Option<(&'static str, &[String], &Supervision)> {
+    /// Returns a component's section, or `None` for a component without an upstream binary.
+    pub fn section(&self, component: Component) -> Option<Section<'_>> {
         let Self { etcd, api_server, controller_manager: manager, scheduler, konnectivity, .. } = self;
         let cloud = &self.cloud_controller_manager;
         Some(match component {
-            Component::Etcd => ("etcd", &etcd.extra_args, &etcd.supervision),
-            Component::KubeApiserver => ("apiServer", &api_server.extra_args, &api_server.supervision),
+            Component::Etcd => Section::new("etcd", &etcd.extra_args, &etcd.supervision),
+            Component::KubeApiserver => {
+                Section::new("apiServer", &api_server.extra_args, &api_server.supervision)
+            }
             Component::KubeControllerManager => {
-                ("controllerManager", &manager.extra_args, &manager.supervision)
+                Section::new("controllerManager", &manager.extra_args, &manager.supervision)
             }
-            Component::KubeScheduler => ("scheduler", &scheduler.extra_args, &scheduler.supervision),
+            Component::KubeScheduler => {
+                Section::new("scheduler", &scheduler.extra_args, &scheduler.supervision)
+            }
             Component::CloudControllerManager => {
-                ("cloudControllerManager", &cloud.extra_args, &cloud.supervision)
+                Section::new("cloudControllerManager", &cloud.extra_args, &cloud.supervision)
             }
-            Component::Konnectivity => ("konnectivity", &konnectivity.extra_args, &konnectivity.supervision),
+            Component::Konnectivity => {
+                Section::new("konnectivity", &konnectivity.extra_args, &konnectivity.supervision)
+            }
             _ => return None,
         })
     }
 
     /// Returns a component's `supervision`. A component without that key has no overrides.
     pub fn supervision(&self, component: Component) -> Supervision {
-        self.section(component).map(|(_, _, supervision)| supervision.clone()).unwrap_or_default()
+        self.section(component).map(|section| section.supervision.clone()).unwrap_or_default()
     }
 
     /// Returns `featureGates` and `extraArgs` as arguments of a component's upstream binary.
@@ -174,8 +194,8 @@ impl Config {
             let gates: Vec<_> = self.feature_gates.iter().map(|(name, on)| format!("{name}={on}")).collect();
             arguments.push(format!("--feature-gates={}", gates.join(",")));
         }
-        if let Some((_, extra_args, _)) = self.section(component) {
-            arguments.extend_from_slice(extra_args);
+        if let Some(section) = self.section(component) {
+            arguments.extend_from_slice(section.extra_args);
         }
         arguments
     }

@@ -15,8 +15,8 @@ use supervisor_flags::{Launcher, check_extra_arguments, flag_value};
 use crate::config::error::{ConfigError, ensure};
 use crate::config::process::Peer;
 use crate::config::scalars::{HostPort, Period};
-use crate::config::typed::Config;
-use crate::config::values::{Grant, Supervision};
+use crate::config::typed::{Config, Section};
+use crate::config::values::Grant;
 use crate::config::{external_etcd, subnets};
 
 /// Smallest `etcd.quota`, in bytes, that leaves a Kubernetes cluster room for its history.
@@ -27,8 +27,8 @@ type Checked = Result<(), ConfigError>;
 impl Config {
     /// Checks the description of a whole control plane, with the remedies for `pilothouse up`.
     pub fn validate(&self) -> Checked {
-        check_sections(self)?;
-        subnets::pod_subnets(&self.network, &self.controller_manager.extra_args)?;
+        check_common_rules(self)?;
+        subnets::check_pod_subnets(&self.network, &self.controller_manager.extra_args)?;
         for component in Component::ALL {
             let arguments = self.child_arguments(component);
             self.reject_reserved_flags(component, &arguments, Launcher::Up)?;
@@ -64,15 +64,15 @@ impl Config {
         arguments: &[String],
         launcher: Launcher,
     ) -> Checked {
-        let Some((section, ..)) = self.section(component) else { return Ok(()) };
+        let Some(section) = self.section(component) else { return Ok(()) };
         let checked = check_extra_arguments(component, arguments, launcher);
-        checked.map_err(|error| ConfigError::new(format!("{section}.extraArgs"), error))
+        checked.map_err(|error| ConfigError::new(format!("{}.extraArgs", section.key), error))
     }
 
     /// Checks the configuration of one process, which holds only the keys that the process reads.
     /// `arguments` are all extra arguments of its child.
     pub fn validate_for(&self, component: Component, arguments: &[String]) -> Checked {
-        check_sections(self)?;
+        check_common_rules(self)?;
         self.validate_listeners(component, arguments)?;
         self.validate_component(component, arguments)?;
         reject_file_contents(self)?;
@@ -95,7 +95,7 @@ impl Config {
     /// Applies the rules that hold only for the process of `component`.
     fn validate_component(&self, component: Component, arguments: &[String]) -> Checked {
         match component {
-            Component::KubeControllerManager => subnets::pod_subnets(&self.network, arguments),
+            Component::KubeControllerManager => subnets::check_pod_subnets(&self.network, arguments),
             Component::KubeApiserver => {
                 external_etcd::check_client(self, arguments)?;
                 let problem = "missing; set it, or remove peers.kube-apiserver.hibernates";
@@ -148,28 +148,19 @@ fn reject_file_contents(Config { api_server: api, backup, restore, .. }: &Config
 
 /// Checks the rules that apply both to a whole control plane and to one process. A process receives only
 /// some of the keys, and the defaults of the others satisfy these rules.
-fn check_sections(config: &Config) -> Checked {
+fn check_common_rules(config: &Config) -> Checked {
     config.logging.check().map_err(|error| ConfigError::new("logging.level", error))?;
     let problem = "copy each entry from the message of the rejected change, such as end-backup/1798737068";
     ensure(config.accepted_changes.are_valid(), "acceptedChanges", problem)?;
 
-    subnets::service_subnets(&config.network)?;
+    subnets::check_service_subnets(&config.network)?;
     check_domain(&config.network.dns_domain, "network.dnsDomain")?;
 
-    ensure([1, 3, 5].contains(&config.etcd.replicas), "etcd.replicas", "use 1, 3 or 5")?;
-    within(&config.api_server.replicas, 1..=16, "apiServer.replicas")?;
-    within(&config.controller_manager.replicas, 1..=8, "controllerManager.replicas")?;
-    within(&config.scheduler.replicas, 1..=8, "scheduler.replicas")?;
-    within(&config.cloud_controller_manager.replicas, 1..=8, "cloudControllerManager.replicas")?;
-
-    let mut labels = config.cloud_controller_manager.service_accounts.iter().flat_map(|it| it.split('.'));
-    let problem = "use names of ServiceAccounts, such as cloud-provider";
-    ensure(labels.all(is_dns_label), "cloudControllerManager.serviceAccounts", problem)?;
-
-    within(&config.konnectivity.replicas, 1..=8, "konnectivity.replicas")?;
-
-    for (section, _, given) in Component::ALL.into_iter().filter_map(|it| config.section(it)) {
-        check_supervision(section, given)?;
+    check_workloads(config)?;
+    for component in Component::ALL {
+        if let Some(section) = config.section(component) {
+            check_supervision(component, section)?;
+        }
     }
     positive(config.hibernation.after, "hibernation.after")?;
 
@@ -182,11 +173,30 @@ fn check_sections(config: &Config) -> Checked {
     check_backup(config)
 }
 
-fn check_supervision(section: &str, given: &Supervision) -> Checked {
-    let key = |name: &str| format!("{section}.supervision.{name}");
+/// Checks the replicas of all components, and the ServiceAccounts of the cloud controller manager.
+fn check_workloads(config: &Config) -> Checked {
+    ensure([1, 3, 5].contains(&config.etcd.replicas), "etcd.replicas", "use 1, 3 or 5")?;
+    within(&config.api_server.replicas, 1..=16, "apiServer.replicas")?;
+    within(&config.controller_manager.replicas, 1..=8, "controllerManager.replicas")?;
+    within(&config.scheduler.replicas, 1..=8, "scheduler.replicas")?;
+    check_cloud_controller_manager(config)?;
+    within(&config.konnectivity.replicas, 1..=8, "konnectivity.replicas")
+}
+
+fn check_cloud_controller_manager(Config { cloud_controller_manager: cloud, .. }: &Config) -> Checked {
+    within(&cloud.replicas, 1..=8, "cloudControllerManager.replicas")?;
+
+    let mut labels = cloud.service_accounts.iter().flat_map(|it| it.split('.'));
+    let problem = "use names of ServiceAccounts, such as cloud-provider";
+    ensure(labels.all(is_dns_label), "cloudControllerManager.serviceAccounts", problem)
+}
+
+fn check_supervision(component: Component, section: Section<'_>) -> Checked {
+    let given = section.supervision;
+    let key = |name: &str| format!("{}.supervision.{name}", section.key);
     ensure(given.max_crashes != Some(0), key("maxCrashes"), "use at least 1")?;
 
-    if ["etcd", "apiServer", "konnectivity"].contains(&section) {
+    if matches!(component, Component::Etcd | Component::KubeApiserver | Component::Konnectivity) {
         let problem = "only the controller managers and the scheduler have this key; remove it";
         ensure(given.leader_shutdown_delay.is_none(), key("leaderShutdownDelay"), problem)?;
     }

@@ -27,7 +27,7 @@ use time::OffsetDateTime;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::acceptance::{Current, Rejection, accept};
+use self::acceptance::{Current, KEY_FILE, MAIN_FILE, Rejection, accept};
 use self::inputs::{FileInput, name};
 use self::switch::{Switch, only_in};
 use crate::context::{Credentials, Paths};
@@ -61,7 +61,7 @@ pub(crate) struct FileSource {
     store: RuntimeDirectory,
     registry: StatusRegistry,
     /// The path of [`WAS_READY`].
-    was_ready: PathBuf,
+    was_ready_file: PathBuf,
     /// When the child was last seen ready. `None` if it has never worked with the copies.
     last_ready: Option<Instant>,
     /// `credentials.caOverlap`.
@@ -82,6 +82,22 @@ struct Watched {
     is_copied: bool,
 }
 
+impl Watched {
+    /// Returns `None` for an input that is not among the component's `credentials`.
+    fn new(input: FileInput, credentials: &Credentials) -> Option<Self> {
+        let (_, reload) = credentials.items().find(|(item, _)| *item == input.item)?;
+        Some(Self { input, reload, seen: None, is_copied: false })
+    }
+}
+
+/// When a poll copies content that it sees for the first time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NewContent {
+    CopyAtOnce,
+    /// Only if the next poll finds the same, because the files may be written in parts.
+    CopyWhenStable,
+}
+
 impl FileSource {
     /// Watches those `inputs` that are among the component's `credentials`, and ignores the others.
     pub(crate) fn new(
@@ -91,23 +107,19 @@ impl FileSource {
         overlap: Duration,
         registry: StatusRegistry,
     ) -> Self {
-        let watched = |input: FileInput| {
-            let (_, reload) = credentials.items().find(|(item, _)| *item == input.item)?;
-            Some(Watched { input, reload, seen: None, is_copied: false })
-        };
-        let mut inputs: Vec<_> = inputs.into_iter().filter_map(watched).collect();
-        // `false` sorts first, which puts the trust bundles at the front.
-        inputs.sort_by_key(|it| !matches!(it.input.item, Changed::Bundle(_)));
+        let watched = inputs.into_iter().filter_map(|input| Watched::new(input, credentials));
+        let (bundles, others): (Vec<_>, Vec<_>) =
+            watched.partition(|it| matches!(it.input.item, Changed::Bundle(_)));
 
-        let was_ready = root.join(WAS_READY);
+        let was_ready_file = root.join(WAS_READY);
         // If the child was ready in an earlier container, its copies are protected from the start.
-        let last_ready = was_ready.exists().then(Instant::now);
+        let last_ready = was_ready_file.exists().then(Instant::now);
         Self {
-            inputs,
+            inputs: bundles.into_iter().chain(others).collect(),
             paths: Paths::new(root.to_owned()),
             store: RuntimeDirectory::new(root),
             registry,
-            was_ready,
+            was_ready_file,
             last_ready,
             overlap,
             load_by: BTreeMap::new(),
@@ -128,7 +140,12 @@ impl FileSource {
     pub(crate) async fn run(&mut self, changes: mpsc::Sender<Change>) -> Infallible {
         let mut outbox = Outbox::new(changes);
         let mut files = FileChanges::default();
-        while !self.inputs.is_empty() {
+        if self.inputs.is_empty() {
+            // No credential comes from files.
+            return std::future::pending().await;
+        }
+
+        loop {
             // Normally only a changed file needs a poll. But a rejection or a switch of CAs can also end
             // with time or with the child's readiness, so those need a poll every second.
             let is_settled = self.load_by.is_empty() && self.inputs.iter().all(|it| it.is_copied);
@@ -139,7 +156,7 @@ impl FileSource {
             }
 
             if files.take() || !is_settled {
-                for Change { what, reload } in self.poll(true) {
+                for Change { what, reload } in self.poll(NewContent::CopyWhenStable) {
                     outbox.put(what, reload);
                 }
             } else {
@@ -147,9 +164,6 @@ impl FileSource {
             }
             outbox.deliver();
         }
-
-        // No credential comes from files.
-        std::future::pending().await
     }
 
     /// Records that the child works with the copies. The first time, also tells the next container.
@@ -160,20 +174,18 @@ impl FileSource {
 
         let is_first_time = self.last_ready.is_none();
         self.last_ready = Some(Instant::now());
-        if is_first_time && let Err(error) = write_private(&self.was_ready, b"") {
+        if is_first_time && let Err(error) = write_private(&self.was_ready_file, b"") {
             tracing::warn!(error = error_chain(&error), "cannot record that the credentials work");
         }
     }
 
     /// Updates the copies of all inputs, and returns those that have changed.
-    ///
-    /// With `debounce`, content counts only when two polls agree, because it may be written in parts.
-    fn poll(&mut self, debounce: bool) -> Vec<Change> {
+    fn poll(&mut self, new_content: NewContent) -> Vec<Change> {
         self.record_readiness();
 
         let mut changes = Vec::new();
         for index in 0..self.inputs.len() {
-            changes.extend(self.poll_input(index, debounce));
+            changes.extend(self.poll_input(index, new_content));
         }
 
         self.load_by.retain(|authority, _| !is_loaded(*authority, &self.registry, &self.paths));
@@ -182,7 +194,7 @@ impl FileSource {
     }
 
     /// Reads and copies the files of one input. Returns a change if that has altered the copies.
-    fn poll_input(&mut self, index: usize, debounce: bool) -> Option<Change> {
+    fn poll_input(&mut self, index: usize, new_content: NewContent) -> Option<Change> {
         let watched = &mut self.inputs[index];
         let item = watched.input.item;
         let reload = watched.reload;
@@ -193,7 +205,8 @@ impl FileSource {
             watched.seen = texts.as_ref().ok().cloned();
             watched.is_copied = false;
         }
-        if watched.is_copied || (is_new && debounce) {
+        let awaits_next_poll = is_new && new_content == NewContent::CopyWhenStable;
+        if watched.is_copied || awaits_next_poll {
             return None;
         }
 
@@ -211,7 +224,7 @@ impl FileSource {
             }
         }
 
-        self.inputs[index].is_copied = copied.is_ok() && self.switch(item).is_none();
+        self.inputs[index].is_copied = copied.is_ok() && self.stored_switch(item).is_none();
         self.report(item, reload, copied.err().map(|error| error_chain(&error)));
         has_changed.then_some(Change { what: item, reload })
     }
@@ -221,7 +234,7 @@ impl FileSource {
     }
 
     /// Returns the scheduled switch of an item's CA. A missing or unreadable file counts as no switch.
-    fn switch(&self, item: Changed) -> Option<Switch> {
+    fn stored_switch(&self, item: Changed) -> Option<Switch> {
         let file = self.switch_file(authority_of(item)?);
         serde_json::from_str(&read(&file).ok()?).ok()
     }
@@ -261,9 +274,9 @@ impl FileSource {
     fn update_copies(&mut self, index: usize, texts: &[String]) -> Result<(), CopyError> {
         let input = &self.inputs[index].input;
         if let Changed::Bundle(authority) = input.item
-            && validity(&texts[0]).is_ok()
+            && validity(&texts[MAIN_FILE]).is_ok()
         {
-            self.schedule_switch(authority, &texts[0])?;
+            self.schedule_switch(authority, &texts[MAIN_FILE])?;
         }
 
         let current = self.current(input.item);
@@ -277,30 +290,35 @@ impl FileSource {
 
         let item = input.item;
         if new != self.copies(item) {
-            self.write_copies(item, new, current.switch.as_ref())?;
+            self.write_copies(item, new)?;
+            if let Changed::Bundle(authority) = item
+                && let Some(switch) = &current.switch
+            {
+                self.set_load_deadline(authority, switch);
+            }
         }
         result
     }
 
-    fn write_copies(
-        &mut self,
-        item: Changed,
-        new: Vec<String>,
-        switch: Option<&Switch>,
-    ) -> Result<(), FileError> {
+    /// Sets the time by which the child must load a bundle that `switch` has changed. An existing
+    /// deadline stays.
+    fn set_load_deadline(&mut self, authority: Authority, switch: &Switch) {
+        // The certificates change at the midpoint of the switch. Waiting for the other replicas for
+        // one quarter leaves the second quarter for the restarts.
+        let delay = switch.length() / 4;
+        self.load_by.entry(authority).or_insert_with(|| Instant::now() + delay);
+    }
+
+    fn write_copies(&self, item: Changed, new: Vec<String>) -> Result<(), FileError> {
         match item {
-            Changed::Certificate(profile) => self.store.write_certificate(profile, &new[0], &new[1])?,
+            Changed::Certificate(profile) => {
+                self.store.write_certificate(profile, &new[MAIN_FILE], &new[KEY_FILE])?;
+            }
             Changed::Bundle(authority) => {
                 if authority == Authority::Cluster {
-                    write_public(&self.store.cluster_chain(), new[0].as_bytes())?;
+                    write_public(&self.store.cluster_chain(), new[MAIN_FILE].as_bytes())?;
                 }
-                write_public(&self.store.trust(authority), new[0].as_bytes())?;
-                if let Some(switch) = switch {
-                    // The certificates change at the midpoint of the switch. Waiting for the other replicas
-                    // for one quarter leaves the second quarter for the restarts.
-                    let delay = switch.length() / 4;
-                    self.load_by.entry(authority).or_insert_with(|| Instant::now() + delay);
-                }
+                write_public(&self.store.trust(authority), new[MAIN_FILE].as_bytes())?;
             }
             Changed::Keys(set) => {
                 // Files have no generation, so the copies count their own, starting at 1.
@@ -342,7 +360,7 @@ impl FileSource {
             bundle,
             bundle_is_loaded: self.registry.document().ready
                 && authority.is_some_and(|it| is_loaded(it, &self.registry, &self.paths)),
-            switch: self.switch(item),
+            switch: self.stored_switch(item),
             certificates: signed.filter_map(|it| self.copies(it).into_iter().next()).collect(),
             now: OffsetDateTime::now_utc(),
         }
@@ -405,7 +423,7 @@ impl Condition for FileSource {
     }
 
     async fn check(&mut self) -> CheckResult<()> {
-        self.poll(false);
+        self.poll(NewContent::CopyAtOnce);
         let Some(missing) = self.inputs.iter().find(|it| !self.has_usable_copy(it)) else {
             return CheckResult::Met(());
         };

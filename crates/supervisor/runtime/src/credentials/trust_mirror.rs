@@ -43,7 +43,7 @@ pub(crate) struct TrustMirror {
     reported: watch::Receiver<TrustVersion>,
     /// A start signal: canceling it lets the long poll of the certificate authority begin.
     may_poll: CancellationToken,
-    _following: AbortOnDropHandle<()>,
+    _following: AbortOnDropHandle<Infallible>,
     _polling: AbortOnDropHandle<Infallible>,
 }
 
@@ -77,28 +77,15 @@ impl TrustMirror {
         });
 
         let (sender, seen) = watch::channel(Seen { status: "not read yet".to_owned(), ..Seen::default() });
-        let following = tokio::task::spawn_local({
-            let name = name.to_owned();
-            let object = object.clone();
-            let directory = directory.clone();
-            let mut reported = reported.clone();
-            async move {
-                loop {
-                    let watching = follow::<ConfigMap>(&api, &name, |followed| {
-                        apply_update(followed, &object, &directory, &sender);
-                        registry.detail("trustBundles", &format!("{object}: {}", sender.borrow().status));
-                    });
-                    let confirmed = tokio::select! {
-                        never = watching => match never {},
-                        confirmed = until_confirmed(&reported, &sender) => confirmed,
-                    };
-
-                    // The watch has ended. It starts again after a doubt, or for the periodic resync.
-                    let doubt = until_in_doubt(&mut reported, &confirmed);
-                    let _resync = timeout(jitter(RESYNC_INTERVAL), doubt).await;
-                }
-            }
-        });
+        let follower = Follower {
+            api,
+            name: name.to_owned(),
+            object: object.clone(),
+            directory: directory.clone(),
+            registry,
+            seen: sender,
+        };
+        let following = tokio::task::spawn_local(follower.run(reported.clone()));
 
         Self {
             object,
@@ -126,6 +113,40 @@ impl TrustMirror {
     /// Returns a live view of the ConfigMap's owners, for objects that should be deleted with it.
     pub(crate) fn owners(&self) -> Owners {
         Owners(self.seen.clone())
+    }
+}
+
+/// The task that copies the ConfigMap into the directory.
+struct Follower {
+    api: ManagementApi,
+    name: String,
+    /// The ConfigMap's kind and name, for messages.
+    object: String,
+    directory: PathBuf,
+    registry: StatusRegistry,
+    seen: watch::Sender<Seen>,
+}
+
+impl Follower {
+    /// Watches the ConfigMap whenever the files are in doubt, and for the periodic resync.
+    async fn run(self, mut reported: watch::Receiver<TrustVersion>) -> Infallible {
+        loop {
+            let watching = follow::<ConfigMap>(&self.api, &self.name, |followed| self.apply(followed));
+            let confirmed = tokio::select! {
+                never = watching => match never {},
+                confirmed = until_confirmed(&reported, &self.seen) => confirmed,
+            };
+
+            let doubt = until_in_doubt(&mut reported, &confirmed);
+            let _resync = timeout(jitter(RESYNC_INTERVAL), doubt).await;
+        }
+    }
+
+    /// Writes the files, and shows the result on `/statusz`.
+    fn apply(&self, followed: Followed<ConfigMap>) {
+        let Self { object, directory, registry, seen, .. } = self;
+        apply_update(followed, object, directory, seen);
+        registry.detail("trustBundles", &format!("{object}: {}", seen.borrow().status));
     }
 }
 
@@ -193,15 +214,18 @@ fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, s
     let mut version = None;
     let status = match followed {
         Followed::Present(map) => {
-            let bundles = write_bundles(&map, directory);
-            let is_complete = bundles.is_ok() && write_generations(&map, directory);
-            if is_complete {
-                version = map.metadata.resource_version;
-            }
+            let status = match write_bundles(&map, directory) {
+                Ok(contents) => {
+                    let is_complete = write_generations(&map, directory);
+                    if is_complete {
+                        version = map.metadata.resource_version;
+                    }
+                    contents
+                }
+                Err(failure) => failure,
+            };
             owners = map.metadata.owner_references;
-            match bundles {
-                Ok(status) | Err(status) => status,
-            }
+            status
         }
         Followed::Absent => "does not exist yet; the certificate authority creates it at startup".to_owned(),
         Followed::Unavailable(error) => error.summary(),

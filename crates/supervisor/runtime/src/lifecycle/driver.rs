@@ -265,7 +265,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
         let mut stop_seen = signals.stop().is_some();
         let mut actions =
             if stop_seen { self.observe(Observation::StopRequested) } else { self.machine.begin() };
-        let mut readiness = None;
+        let mut readiness: Option<ProbeOutcome> = None;
 
         loop {
             if let Some(report) = self.execute(actions) {
@@ -273,6 +273,9 @@ impl<'a, S: Supervised> Driver<'a, S> {
             }
             // Report readiness after the actions, because a state change clears it.
             if let Some(outcome) = readiness.take() {
+                if outcome.passed() {
+                    self.starting_since = None;
+                }
                 let explained = self.explain_start(outcome);
                 self.report_readiness(explained);
             }
@@ -282,7 +285,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             readiness = self.readiness_in(&observation);
             self.probe_passed = observation == Observation::Probed(Health::PASSED);
             if self.probe_passed && self.is_kill_count_due() {
-                self.count_kills();
+                self.record_survived_kills();
             }
 
             actions = self.observe(observation);
@@ -397,17 +400,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     self.send(Signal::SIGTERM);
                     self.draining.begin(self.supervised.shutdown_is_futile());
                 }
-                Action::SendKill => {
-                    self.delaying.cancel();
-                    self.probing.cancel();
-                    self.draining.cancel();
-                    self.survived_kills = None;
-                    self.send(Signal::SIGKILL);
-                    if let Some(why) = self.machine.hang() {
-                        let lost_lease = false;
-                        self.reporter.crashed(&format!("it hung, and was killed: {why}"), lost_lease);
-                    }
-                }
+                Action::SendKill => self.kill(),
                 Action::Freeze => self.send(Signal::SIGSTOP),
                 Action::Thaw => {
                     self.send(Signal::SIGCONT);
@@ -440,6 +433,22 @@ impl<'a, S: Supervised> Driver<'a, S> {
         None
     }
 
+    /// Sends SIGKILL, and reports a hang as a crash.
+    fn kill(&mut self) {
+        self.delaying.cancel();
+        self.probing.cancel();
+        self.draining.cancel();
+
+        // The exit by this signal must not be taken for an out-of-memory kill.
+        self.survived_kills = None;
+        self.send(Signal::SIGKILL);
+
+        if let Some(why) = self.machine.hang() {
+            let lost_lease = false;
+            self.reporter.crashed(&format!("it hung, and was killed: {why}"), lost_lease);
+        }
+    }
+
     fn is_kill_planned(&self) -> bool {
         self.machine.is_kill_planned() || self.supervised.is_kill_planned()
     }
@@ -454,17 +463,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             });
         };
 
-        let mut spawn = Spawn::new(command.program)
-            .arguments(&command.arguments)
-            .withhold_environment(environment::PREFIX)
-            .output(self.configuration.output.clone());
-        for (name, value) in &command.environment {
-            spawn = spawn.environment(name, value);
-        }
-        if self.configuration.any_thread {
-            spawn = spawn.allow_any_thread();
-        }
-
+        let spawn = self.spawn_settings(command);
         let last_error = Arc::<Mutex<LastError>>::default();
         let observer = Arc::clone(&last_error);
         let observe = move |line: &[u8]| {
@@ -473,7 +472,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             }
         };
 
-        self.count_kills();
+        self.record_survived_kills();
         let (child, relay) = match spawn.start_observed(observe) {
             Ok(started) => started,
             Err(error) => return Observation::SpawnFailed(spawn_failure(&error)),
@@ -494,6 +493,20 @@ impl<'a, S: Supervised> Driver<'a, S> {
         Observation::Spawned
     }
 
+    fn spawn_settings(&self, command: ChildCommand) -> Spawn {
+        let mut spawn = Spawn::new(command.program)
+            .arguments(&command.arguments)
+            .withhold_environment(environment::PREFIX)
+            .output(self.configuration.output.clone());
+        for (name, value) in &command.environment {
+            spawn = spawn.environment(name, value);
+        }
+        if self.configuration.any_thread {
+            spawn = spawn.allow_any_thread();
+        }
+        spawn
+    }
+
     /// Reports the exit with its likely cause. `was_delayed` means that SIGTERM was being delayed.
     async fn child_exited(&mut self, exit: ChildExit, was_delayed: bool) -> Observation {
         self.reporter.registry.child(None);
@@ -506,7 +519,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             Err(error) => tracing::warn!(%error, "cannot list the child's orphaned processes"),
         }
 
-        let logged_error = self.last_error().await;
+        let logged_error = self.take_last_error().await;
         let error = match self.report_out_of_memory(exit) {
             Some(kill) => Some(kill.to_string()),
             None if self.has_failed_by_itself(exit) => logged_error,
@@ -540,7 +553,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
         self.survived_kills.is_some_and(|count| count.read_at.elapsed() >= KILL_COUNT_INTERVAL)
     }
 
-    fn count_kills(&mut self) {
+    fn record_survived_kills(&mut self) {
         self.survived_kills = out_of_memory_kills().map(|kills| KillCount { kills, read_at: Instant::now() });
     }
 
@@ -558,11 +571,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
 
     /// Says that a failed probe belongs to a start. Adds the last logged error if the child does not get
     /// ready, because a failed check has only a name.
-    fn explain_start(&mut self, ready: ProbeOutcome) -> ProbeOutcome {
-        let ProbeOutcome::Failed(why) = &ready else {
-            self.starting_since = None;
-            return ready;
-        };
+    fn explain_start(&self, ready: ProbeOutcome) -> ProbeOutcome {
+        let ProbeOutcome::Failed(why) = &ready else { return ready };
         let Some(since) = self.starting_since else { return ready };
 
         if since.elapsed() >= LONG_START
@@ -579,7 +589,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
     }
 
     /// Waits until the exited child's last lines are in the log, and returns its error.
-    async fn last_error(&mut self) -> Option<String> {
+    async fn take_last_error(&mut self) -> Option<String> {
         let ChildStderr { relay, last_error } = self.stderr.take()?;
         let _log_is_stalled = timeout(LAST_LINES_TIMEOUT, relay.finished()).await;
         last_error.lock().ok()?.message()

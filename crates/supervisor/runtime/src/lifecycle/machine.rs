@@ -262,18 +262,8 @@ impl Machine {
             Observation::Spawned => self.spawned(now),
             Observation::SpawnFailed(failure) => self.spawn_failed(now, failure),
             Observation::Probed(health) => self.probed(now, health),
-            Observation::ProbeTimedOut => {
-                let timed_out =
-                    || ProbeOutcome::Failed(format!("no answer within {:?}", self.timings.probe_timeout));
-                self.probed(now, Health { alive: timed_out(), ready: timed_out() });
-            }
-            Observation::Busy => {
-                if let Phase::Running { failing: Some(failing), .. }
-                | Phase::Delaying { failing: Some(failing), .. } = &mut self.phase
-                {
-                    failing.busy += 1;
-                }
-            }
+            Observation::ProbeTimedOut => self.probe_timed_out(now),
+            Observation::Busy => self.count_busy_probe(),
             Observation::ChildExited(exit) => self.exited(now, exit),
             Observation::CrashedDuringDelay(exit) => {
                 self.keep_delay_deadline();
@@ -458,7 +448,7 @@ impl Machine {
             self.exit(0, "stop requested before the child started");
         } else if failure.permanent {
             self.exit(failure.code, failure.reason);
-        } else if let Some(pause) = self.crashes.count(now, None, &self.timings) {
+        } else if let Some(pause) = self.crashes.record(now, None, &self.timings) {
             self.enter(State::Restarting, format!("{}; retrying in {}", failure.reason, seconds(pause)));
             self.phase = Phase::BackingOff { until: now + pause };
         } else {
@@ -502,14 +492,28 @@ impl Machine {
                     let times = failing.times;
                     let elapsed = now.saturating_sub(failing.since);
                     let reason = format!("{times} liveness probes failed in {elapsed:.0?}: {why}");
-                    self.hung(now, spawned, reason);
+                    self.kill_hung_child(now, spawned, reason);
                 }
             }
             _ => {}
         }
     }
 
-    fn hung(&mut self, now: Duration, spawned: Duration, why: String) {
+    fn probe_timed_out(&mut self, now: Duration) {
+        let failed = ProbeOutcome::Failed(format!("no answer within {:?}", self.timings.probe_timeout));
+        self.probed(now, Health { alive: failed.clone(), ready: failed });
+    }
+
+    /// Notes that the child was busy during the last probe, if that probe has failed.
+    fn count_busy_probe(&mut self) {
+        if let Phase::Running { failing: Some(failing), .. }
+        | Phase::Delaying { failing: Some(failing), .. } = &mut self.phase
+        {
+            failing.busy += 1;
+        }
+    }
+
+    fn kill_hung_child(&mut self, now: Duration, spawned: Duration, why: String) {
         let fail_liveness_at = Some(now + self.timings.kill_timeout);
         self.phase = Phase::Killed { spawned: Some(spawned), fail_liveness_at };
         self.enter(State::Restarting, format!("killing the hung child: {why}"));
@@ -597,14 +601,16 @@ impl Machine {
     }
 
     fn delay_shutdown(&mut self, now: Duration) {
-        let (spawned, was_ready, failing) = match self.phase {
-            Phase::Starting { spawned, .. } => (spawned, false, None),
-            Phase::Running { spawned, failing } => (spawned, true, failing),
+        let until = now + self.timings.max_shutdown_delay;
+        self.phase = match self.phase {
+            Phase::Starting { spawned, .. } => {
+                Phase::Delaying { spawned, was_ready: false, failing: None, until }
+            }
+            Phase::Running { spawned, failing } => {
+                Phase::Delaying { spawned, was_ready: true, failing, until }
+            }
             _ => return,
         };
-
-        let until = now + self.timings.max_shutdown_delay;
-        self.phase = Phase::Delaying { spawned, was_ready, failing, until };
         self.act(Action::BeginDelay);
     }
 
@@ -754,7 +760,7 @@ impl Machine {
 
     /// Plans a restart after the backoff, or the exit after too many crashes.
     fn after_crash(&mut self, now: Duration, lived: Option<Duration>, exit: ChildExit, what: &str) -> Then {
-        if let Some(pause) = self.crashes.count(now, lived, &self.timings) {
+        if let Some(pause) = self.crashes.record(now, lived, &self.timings) {
             self.enter(State::Restarting, format!("{what}; restarting in {}", seconds(pause)));
             self.restart_cause = Some(what.to_owned());
             Then::Start { not_before: now + pause }
@@ -788,12 +794,12 @@ impl Machine {
             Phase::Starting { spawned, .. } => {
                 let spawned = *spawned;
                 let why = format!("liveness failed for {:?} during startup", self.timings.startup_timeout);
-                self.hung(now, spawned, why);
+                self.kill_hung_child(now, spawned, why);
             }
             Phase::Thawing { spawned, .. } => {
                 let spawned = *spawned;
                 let why = format!("not ready {:?} after the thaw", self.timings.liveness_timeout);
-                self.hung(now, spawned, why);
+                self.kill_hung_child(now, spawned, why);
             }
             Phase::Delaying { .. } => self.delay_expired(now),
             Phase::Draining { .. } => {

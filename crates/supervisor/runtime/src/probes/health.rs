@@ -107,17 +107,24 @@ impl HealthProbe {
             Err(response) => response,
         };
 
-        if let Caller::Adopted { identities, next } = &self.caller
-            && rejects_identity(&response, path)
-        {
-            next.set((next.get() + 1) % (identities.len() + 1));
-            self.client.take();
+        if rejects_identity(&response, path) {
+            self.switch_identity();
         }
         response
     }
 
+    /// Makes an adopted probe use its next identity. After the last one it is anonymous, and then it
+    /// starts over. Other probes have only one identity.
+    fn switch_identity(&self) {
+        let Caller::Adopted { identities, next } = &self.caller else { return };
+        let choices = identities.len() + 1;
+        next.set((next.get() + 1) % choices);
+        // The cached client presents the previous identity.
+        self.client.take();
+    }
+
     async fn request(&self, path: &str) -> Result<RequestBuilder, HealthResponse> {
-        let request = self.client().await?.get(format!("{}{path}", self.url));
+        let request = self.refresh_client().await?.get(format!("{}{path}", self.url));
         Ok(match self.caller {
             Caller::Privileged(_) | Caller::Adopted { .. } => privileged(request),
             Caller::Anonymous { .. } | Caller::Client { .. } => request,
@@ -152,8 +159,8 @@ impl HealthProbe {
         self.client.borrow_mut().take();
     }
 
-    /// Returns the cached client, or a new one if the caller's files have changed.
-    async fn client(&self) -> Result<reqwest::Client, HealthResponse> {
+    /// Returns the cached client, which is first replaced if the caller's files have changed.
+    async fn refresh_client(&self) -> Result<reqwest::Client, HealthResponse> {
         let previous = self.client.take();
         let files = self.caller.files();
         let current = CachedClient::or_new(previous, &files, async || self.caller.new_client())

@@ -56,20 +56,23 @@ pub async fn monitor(
             pressure.observe(heap, limit.bytes);
         }
 
-        let share = pressure.warning(limit.bytes);
-        registry.signal(|it| it.near_memory_limit = share.is_some() && !limit.is_node_memory);
-        let report = |largest: Option<&str>| {
-            registry.problem(CHECK, share.map(|percent| problem(percent, limit, largest)));
-        };
+        // With this signal, the verdict advises a higher limit. That does not help on a full node.
+        let warning_percent = pressure.warning(limit.bytes);
+        registry.signal(|it| it.near_memory_limit = warning_percent.is_some() && !limit.is_node_memory);
+
         // The warning does not wait for the scan below, which can be slow.
-        report(largest.as_deref());
+        let Some(percent) = warning_percent else {
+            registry.problem(CHECK, None);
+            continue;
+        };
+        registry.problem(CHECK, Some(problem(percent, limit, largest.as_deref())));
 
         let now = Instant::now();
-        if share.is_some() && now >= next_scan {
+        if now >= next_scan {
             largest = largest_resources().await;
             // Scans take at most a tenth of the time.
             next_scan = now + SCAN_INTERVAL.max(10 * now.elapsed());
-            report(largest.as_deref());
+            registry.problem(CHECK, Some(problem(percent, limit, largest.as_deref())));
         }
     }
 }

@@ -44,6 +44,15 @@ impl ExtraCommand for NoExtraCommand {
     }
 }
 
+/// The subcommand for which a binary's arguments are prepared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LaunchMode {
+    /// `check`: the arguments are only validated.
+    Check,
+    /// `run`: the component starts next.
+    Run,
+}
+
 #[derive(Debug, Parser)]
 #[command(version = base_telemetry::VERSION, arg_required_else_help = true)]
 struct CommandLine<R: Args, C: Subcommand> {
@@ -77,9 +86,8 @@ struct SupervisorArguments {
 }
 
 impl SupervisorArguments {
-    /// Returns the validated configuration, and the child with all of its extra arguments. `will_run` is
-    /// false for the subcommand `check`.
-    fn load(self, component: Component, will_run: bool) -> Result<(Arc<Config>, ChildBinary), ConfigError> {
+    /// Returns the validated configuration, and the child with all of its extra arguments.
+    fn load(self, component: Component, mode: LaunchMode) -> Result<(Arc<Config>, ChildBinary), ConfigError> {
         let mut words = self.child.into_iter();
         // clap requires at least one word.
         let program = PathBuf::from(words.next().unwrap_or_default());
@@ -90,11 +98,57 @@ impl SupervisorArguments {
         if config.adopts(component, &extra_arguments) {
             // All flags of an adopted API server count as its `extraArgs`, wherever they were given.
             Arc::make_mut(&mut config).api_server.extra_args.clone_from(&extra_arguments);
-        } else if !will_run {
+        } else if mode == LaunchMode::Check {
             // `run` rejects these arguments later, when it can report them on /statusz and in an Event.
             config.validate_arguments(component, &extra_arguments)?;
         }
         Ok((config, ChildBinary { program, extra_arguments }))
+    }
+}
+
+/// A supervisor whose configuration is valid. Nothing has been started.
+struct PreparedSupervisor<A> {
+    supervisor: A,
+    config: Arc<Config>,
+    settings: Settings,
+    child: ChildBinary,
+}
+
+impl<A: SupervisedComponent> PreparedSupervisor<A> {
+    fn new(
+        component: Component,
+        arguments: SupervisorArguments,
+        mode: LaunchMode,
+    ) -> Result<Self, RuntimeError> {
+        let (config, child) = arguments.load(component, mode)?;
+        let supervisor = A::new(component, &config)?;
+        let settings = Settings::new(component, &config, &supervisor.credentials(), supervisor.files())?;
+        Ok(Self { supervisor, config, settings, child })
+    }
+
+    async fn run(self, signals: Signals) -> Result<u8, RuntimeError> {
+        // Unboxed, this future exceeds the compiler's limit for type layouts.
+        Box::pin(run_supervisor(self.supervisor, self.config, self.settings, self.child, signals)).await
+    }
+}
+
+/// A service whose arguments are valid. Nothing has been started.
+struct PreparedService<A> {
+    service: A,
+    config: Arc<Config>,
+    settings: Settings,
+}
+
+impl<A: Service> PreparedService<A> {
+    fn new(component: Component, values: &ValueArguments) -> Result<Self, RuntimeError> {
+        let config = load_config(component, values, &[])?;
+        let service = A::new(&config)?;
+        let settings = Settings::new(component, &config, &service.credentials(), None)?;
+        Ok(Self { service, config, settings })
+    }
+
+    async fn run(self, signals: Signals) -> Result<u8, RuntimeError> {
+        Box::pin(run_service(self.service, self.config, self.settings, signals)).await
     }
 }
 
@@ -103,48 +157,23 @@ pub fn supervisor_main<A: SupervisedComponent, C: ExtraCommand>(
     component: Component,
     about: &'static str,
 ) -> ExitCode {
-    let check = |arguments: SupervisorArguments, will_run: bool| {
-        let (config, child) = arguments.load(component, will_run)?;
-        let supervisor = A::new(component, &config)?;
-        let settings = Settings::new(component, &config, &supervisor.credentials(), supervisor.files())?;
-        Ok((supervisor, config, settings, child))
-    };
-    process_main::<_, C, _, RuntimeError>(
-        component,
-        about,
-        check,
-        async |(supervisor, config, settings, child), signals| {
-            // Unboxed, this future exceeds the compiler's limit for type layouts.
-            Box::pin(run_supervisor(supervisor, config, settings, child, signals)).await
-        },
-    )
+    let prepare = |arguments, mode| PreparedSupervisor::<A>::new(component, arguments, mode);
+    process_main::<_, C, _, RuntimeError>(component, about, prepare, PreparedSupervisor::<A>::run)
 }
 
 /// Runs a service. Call this from `main`. `about` is the first line of `--help`.
 pub fn service_main<A: Service, C: ExtraCommand>(component: Component, about: &'static str) -> ExitCode {
-    let check = |values: ValueArguments, _will_run| {
-        let config = load_config(component, &values, &[])?;
-        let service = A::new(&config)?;
-        let settings = Settings::new(component, &config, &service.credentials(), None)?;
-        Ok((service, config, settings))
-    };
-    process_main::<_, C, _, RuntimeError>(
-        component,
-        about,
-        check,
-        async |(service, config, settings), signals| {
-            Box::pin(run_service(service, config, settings, signals)).await
-        },
-    )
+    let prepare = |values: ValueArguments, _mode| PreparedService::<A>::new(component, &values);
+    process_main::<_, C, _, RuntimeError>(component, about, prepare, PreparedService::<A>::run)
 }
 
-/// Runs a binary. `check` turns its arguments into settings, and is told whether `run` will follow.
-/// `run` returns the exit code after a requested stop. Any other exit must be an error, which is logged here.
-pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<FatalError>>(
+/// Runs a binary. `prepare` validates its arguments, and returns the input of `run`. `run` returns the
+/// exit code after a requested stop. Any other exit must be an error, which is logged here.
+pub fn process_main<R: Args, C: ExtraCommand, P, E: From<RuntimeError> + Into<FatalError>>(
     component: Component,
     about: &'static str,
-    check: impl FnOnce(R, bool) -> Result<S, RuntimeError>,
-    run: impl AsyncFnOnce(S, Signals) -> Result<u8, E>,
+    prepare: impl FnOnce(R, LaunchMode) -> Result<P, RuntimeError>,
+    run: impl AsyncFnOnce(P, Signals) -> Result<u8, E>,
 ) -> ExitCode {
     // First, because PID 1 has no default handlers and would lose a signal during flag parsing.
     let signals = match InstalledSignals::install() {
@@ -167,11 +196,14 @@ pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<Fa
     net::tls::install_provider();
     let result: Result<u8, FatalError> = match action {
         Action::Install { directory } => install(component, &directory).map(|()| 0).map_err(Into::into),
-        Action::Check(arguments) => check(*arguments, false).map(|_settings| 0).map_err(Into::into),
-        Action::Run(arguments) => {
-            block_on(signals, async |signals| run(check(*arguments, true)?, signals).await)
-                .map_err(Into::into)
+        Action::Check(arguments) => {
+            prepare(*arguments, LaunchMode::Check).map(|_prepared| 0).map_err(Into::into)
         }
+        Action::Run(arguments) => block_on(signals, async |signals| {
+            let prepared = prepare(*arguments, LaunchMode::Run)?;
+            run(prepared, signals).await
+        })
+        .map_err(Into::into),
         Action::Extra(command) => block_on(signals, async |signals| execute(command, signals).await),
     };
     result.map_or_else(|error| fatal::report(component, error.as_ref()), ExitCode::from)

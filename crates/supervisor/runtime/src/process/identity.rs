@@ -98,8 +98,13 @@ pub fn instance_name(config: &Config) -> Result<String, RuntimeError> {
     Ok(name)
 }
 
-/// Overrides a component's default timings with its `supervision` keys.
-pub(crate) fn lifecycle(mut policy: Configuration, component: Component, config: &Config) -> Configuration {
+/// Overrides a component's default timings with its `supervision` keys, and sets the path of the
+/// termination message.
+pub(crate) fn with_configured_timings(
+    mut policy: Configuration,
+    component: Component,
+    config: &Config,
+) -> Configuration {
     let given = config.supervision(component);
     let timings = &mut policy.timings;
     for (timing, period) in [

@@ -36,7 +36,7 @@ use crate::lifecycle::child::ManagedChild;
 use crate::lifecycle::{Configuration, EXIT_CODE_CONFIG, RestartReason};
 use crate::process::component::{Service, SupervisedComponent};
 use crate::process::fatal;
-use crate::process::identity::{AuthoritySettings, Settings, lifecycle};
+use crate::process::identity::{AuthoritySettings, Settings, with_configured_timings};
 use crate::replicas::restart::Restarter;
 use crate::replicas::restart::claim::ClaimLock;
 use crate::replicas::restart::lease::LeaseLock;
@@ -58,8 +58,6 @@ const MIRROR_PACE: Pace = Pace {
 /// The state and background tasks that surround the child or the service.
 struct Process {
     context: Context,
-    /// Restart requests from the component. Unused by a service.
-    restart_requests: mpsc::Receiver<RestartReason>,
     renewer: Option<CertificateRenewer>,
     files: FileSource,
     _file_watch: AbortOnDropHandle<Infallible>,
@@ -68,14 +66,23 @@ struct Process {
     stop: CancellationToken,
 }
 
+/// How [`Process::bootstrap`] has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Bootstrap {
+    Complete,
+    StopRequested,
+}
+
 impl Process {
+    /// Starts logging, the health server and the background tasks. Also returns the receiver of the
+    /// component's restart requests.
     async fn set_up(
         config: Arc<Config>,
         Settings { component, instance, authority, files: file_inputs, replicas }: Settings,
         credentials: Credentials,
         child: ChildBinary,
         max_shutdown_delay: Duration,
-    ) -> Result<Self, RuntimeError> {
+    ) -> Result<(Self, mpsc::Receiver<RestartReason>), RuntimeError> {
         config.logging.install()?;
         let registry = StatusRegistry::new(&instance, component, base_telemetry::VERSION);
         // etcd's supervisor turns low power on by itself, depending on the member list.
@@ -143,11 +150,12 @@ impl Process {
             max_shutdown_delay,
             restart_requester: RestartRequester(restart_sender),
         };
-        Ok(Self { context, restart_requests, renewer, files, _file_watch: file_watch, mirror, tasks, stop })
+        let process = Self { context, renewer, files, _file_watch: file_watch, mirror, tasks, stop };
+        Ok((process, restart_requests))
     }
 
-    /// Obtains all credentials. Returns `false` if a shutdown signal arrives first.
-    async fn bootstrap(&mut self, signals: &Signals) -> Result<bool, RuntimeError> {
+    /// Obtains all credentials, unless a shutdown signal arrives first.
+    async fn bootstrap(&mut self, signals: &Signals) -> Result<Bootstrap, RuntimeError> {
         let progress = StatusProgress { registry: &self.context.registry, state: State::Bootstrapping };
         let obtain = async {
             wait_for(&mut self.files, Pace::DEFAULT, &progress).await;
@@ -160,14 +168,14 @@ impl Process {
             if let Some(mirror) = &self.mirror {
                 mirror.follow_updates().await;
             }
-            Ok(true)
+            Ok(Bootstrap::Complete)
         };
 
         tokio::select! {
             obtained = obtain => obtained,
             signal = signals.stop_requested() => {
                 self.context.registry.enter(State::Stopped, &format!("received {signal} during startup"));
-                Ok(false)
+                Ok(Bootstrap::StopRequested)
             }
         }
     }
@@ -194,17 +202,17 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     signals: Signals,
 ) -> Result<u8, RuntimeError> {
     let name = settings.component;
-    let configuration = lifecycle(component.policy(), name, &config);
+    let configuration = with_configured_timings(component.policy(), name, &config);
     let max_shutdown_delay = configuration.timings.max_shutdown_delay;
-    let mut process =
+    let (mut process, restart_requests) =
         Process::set_up(config, settings, component.credentials(), child, max_shutdown_delay).await?;
 
-    if !process.bootstrap(&signals).await? {
+    if process.bootstrap(&signals).await? == Bootstrap::StopRequested {
         process.shut_down().await;
         return Ok(0);
     }
 
-    let code = supervise(component, &mut process, name, configuration, &signals).await;
+    let code = supervise(component, &mut process, name, configuration, restart_requests, &signals).await;
 
     let stop_requested = match &code {
         Err(error) if should_linger(&process.context, error) => {
@@ -240,6 +248,7 @@ async fn supervise<A: SupervisedComponent>(
     process: &mut Process,
     name: Component,
     configuration: Configuration,
+    restart_requests: mpsc::Receiver<RestartReason>,
     signals: &Signals,
 ) -> Result<u8, RuntimeError> {
     let context = &process.context;
@@ -256,10 +265,8 @@ async fn supervise<A: SupervisedComponent>(
         registry,
     };
 
-    let (changes, receiver) = mpsc::channel(16);
+    let (change_sender, changes) = mpsc::channel(16);
     let restart_sender = process.context.restart_requester.0.clone();
-    // The lifecycle takes over the receiver. A closed one stays in its place.
-    let restart_requests = std::mem::replace(&mut process.restart_requests, mpsc::channel(1).1);
     let restarter = Restarter {
         component: &supervised,
         memory: Rc::clone(&supervised.memory),
@@ -277,8 +284,8 @@ async fn supervise<A: SupervisedComponent>(
         |task| RuntimeError::Supervision { code: 1, reason: format!("the task that {task} has ended") };
     let report = tokio::select! {
         report = run => report,
-        never = renew(process.renewer.as_ref(), &mut process.files, changes) => match never {},
-        () = restarter.follow(receiver, restart_sender) => return Err(task_ended("restarts the child")),
+        never = renew(process.renewer.as_ref(), &mut process.files, change_sender) => match never {},
+        () = restarter.follow(changes, restart_sender) => return Err(task_ended("restarts the child")),
         () = in_use.follow() => return Err(task_ended("reads the credentials")),
     };
 
@@ -368,9 +375,9 @@ pub(crate) async fn run_service<S: Service>(
 ) -> Result<u8, RuntimeError> {
     let credentials = service.credentials();
     // A service has no child, and thus no SIGTERM to delay.
-    let mut process =
+    let (mut process, _restart_requests) =
         Process::set_up(config, settings, credentials, ChildBinary::default(), Duration::ZERO).await?;
-    if !process.bootstrap(&signals).await? {
+    if process.bootstrap(&signals).await? == Bootstrap::StopRequested {
         process.shut_down().await;
         return Ok(0);
     }
@@ -379,7 +386,7 @@ pub(crate) async fn run_service<S: Service>(
     let stop = process.stop.child_token();
     let cancel = stop.clone();
     let registry = process.context.registry.clone();
-    let (changes, mut receiver) = mpsc::channel(16);
+    let (change_sender, mut changes) = mpsc::channel(16);
     let in_use =
         Loaded::for_service(&credentials, &process.context.paths, &registry).with_issued(process.issued());
     let serve = service.serve(process.context.clone(), stop);
@@ -391,13 +398,13 @@ pub(crate) async fn run_service<S: Service>(
         std::future::pending::<()>().await;
     };
     // A service creates new clients for each pass, so it can ignore changes.
-    let discard_changes = async { while receiver.recv().await.is_some() {} };
+    let discard_changes = async { while changes.recv().await.is_some() {} };
 
     // Only `serve` finishes. The other branches do background work until then.
     let served = tokio::select! {
         served = serve => served,
         () = forward_stop => Ok(()),
-        never = renew(process.renewer.as_ref(), &mut process.files, changes) => match never {},
+        never = renew(process.renewer.as_ref(), &mut process.files, change_sender) => match never {},
         () = discard_changes => Ok(()),
         () = in_use.follow() => Ok(()),
     };

@@ -35,12 +35,16 @@ pub enum Activity {
     Busy(String),
 }
 
-/// The address of each supervisor, with its status or `None` if it did not respond.
-type Responses = Vec<(SocketAddr, Option<StatusDocument>)>;
+/// The result of asking one supervisor.
+struct Response {
+    address: SocketAddr,
+    /// `None` if the supervisor did not respond.
+    document: Option<StatusDocument>,
+}
 
 impl Activity {
-    fn of(responses: &Responses) -> Self {
-        if let Some(busy) = documents(responses).find(|it| !is_idle(it)) {
+    fn of(responses: &[Response]) -> Self {
+        if let Some(busy) = first_busy(responses) {
             return Self::Busy(busy.name.clone());
         }
         if !responses.is_empty() && have_all_responded(responses) { Self::Idle } else { Self::Unknown }
@@ -48,12 +52,26 @@ impl Activity {
 }
 
 /// Returns the status of each supervisor that has responded.
-fn documents(responses: &Responses) -> impl Iterator<Item = &StatusDocument> {
-    responses.iter().filter_map(|(_, document)| document.as_ref())
+fn documents(responses: &[Response]) -> impl Iterator<Item = &StatusDocument> {
+    responses.iter().filter_map(|it| it.document.as_ref())
 }
 
-fn have_all_responded(responses: &Responses) -> bool {
-    responses.iter().all(|(_, document)| document.is_some())
+fn have_all_responded(responses: &[Response]) -> bool {
+    responses.iter().all(|it| it.document.is_some())
+}
+
+fn first_busy(responses: &[Response]) -> Option<&StatusDocument> {
+    documents(responses).find(|it| !is_idle(it))
+}
+
+/// Returns why a sleeping instance should wake, if the control plane is in use and an API server serves.
+fn reason_to_wake(responses: &[Response]) -> Option<String> {
+    let busy = first_busy(responses)?;
+    let serves = documents(responses).any(StatusDocument::is_serving);
+    // An API server that is awake only to renew its freeze still reports `idle`, and the other
+    // components can sleep on.
+    let is_used = documents(responses).any(|it| !it.signals.idle);
+    if serves && is_used { Some(format!("{} is awake", busy.name)) } else { None }
 }
 
 fn is_idle(document: &StatusDocument) -> bool {
@@ -110,7 +128,10 @@ impl Hibernation {
 
         loop {
             let responses = self.ask().await;
-            self.has_run.set(self.has_run.get() || self.registry.document().state == State::Running);
+            if !self.has_run.get() && self.registry.document().state == State::Running {
+                self.has_run.set(true);
+            }
+
             if !self.has_run.get() || has_work() {
                 wake(&responses).await;
             } else if Activity::of(&responses) == Activity::Idle {
@@ -132,34 +153,30 @@ impl Hibernation {
                 self.wait_while_asleep(&responses, &has_work).await;
             }
 
-            let serves = documents(&responses).any(StatusDocument::is_serving);
-            // An API server that is awake only to renew its freeze still reports `idle`, and the
-            // other components can sleep on.
-            let is_used = documents(&responses).any(|it| !it.signals.idle);
-            if serves
-                && is_used
-                && let Activity::Busy(name) = Activity::of(&responses)
-            {
-                return format!("{name} is awake");
+            // A long poll returns no status, so `responses` is still from before it. The next round
+            // sees the wake that has ended the poll.
+            if let Some(reason) = reason_to_wake(&responses) {
+                return reason;
             }
         }
     }
 
     /// If all API servers sleep, waits in a long poll of each, which saves the regular polls.
     /// Returns when any long poll ends, or once `has_work`.
-    async fn wait_while_asleep(&self, responses: &Responses, has_work: impl Fn() -> bool) {
+    async fn wait_while_asleep(&self, responses: &[Response], has_work: impl Fn() -> bool) {
         let all_sleep =
             have_all_responded(responses) && documents(responses).all(|it| it.state == State::Asleep);
         if !all_sleep {
             return;
         }
 
-        let wait = |(address, _): &(SocketAddr, _)| {
+        let mut requests = JoinSet::new();
+        for Response { address, .. } in responses {
             let url = format!("http://{address}");
             let client = self.client.clone();
-            async move { client.wait_while_asleep(&url).await }
-        };
-        let mut requests: JoinSet<_> = responses.iter().map(wait).collect();
+            requests.spawn(async move { client.wait_while_asleep(&url).await });
+        }
+
         while !has_work() {
             tokio::select! {
                 _ = requests.join_next() => return,
@@ -168,17 +185,19 @@ impl Hibernation {
         }
     }
 
-    async fn ask(&self) -> Responses {
+    async fn ask(&self) -> Vec<Response> {
         if self.resolved_at.get().is_none_or(|at| at.elapsed() >= RESOLVE_INTERVAL) {
             self.resolve().await;
         }
 
-        let ask = |address: &SocketAddr| {
-            let address = *address;
+        let mut requests = JoinSet::new();
+        for &address in self.addresses.borrow().iter() {
             let client = self.client.clone();
-            async move { (address, client.status(&format!("http://{address}")).await.ok()) }
-        };
-        let requests: JoinSet<_> = self.addresses.borrow().iter().map(ask).collect();
+            requests.spawn(async move {
+                let document = client.status(&format!("http://{address}")).await.ok();
+                Response { address, document }
+            });
+        }
         let responses = requests.join_all().await;
 
         // A supervisor that does not respond may have a new address.
@@ -203,8 +222,8 @@ impl Hibernation {
 
 /// Wakes the API servers, or keeps them awake, by connecting like a client. It connects to all of
 /// them, because one may be unable to start.
-async fn wake(responses: &Responses) {
-    for (supervisor, document) in responses {
+async fn wake(responses: &[Response]) {
+    for Response { address: supervisor, document } in responses {
         let Some(port) = document.as_ref().and_then(|it| it.signals.wake_port) else { continue };
         let address = SocketAddr::new(supervisor.ip(), port);
         if !matches!(timeout(REQUEST_TIMEOUT, net::proxy::wake(address)).await, Ok(Ok(()))) {
@@ -219,6 +238,10 @@ mod tests {
 
     use super::*;
 
+    fn response(document: Option<StatusDocument>) -> Response {
+        Response { address: ([127, 0, 0, 1], 1).into(), document }
+    }
+
     fn activity(replicas: &[Option<(State, bool)>]) -> Activity {
         let document = |(state, idle)| {
             let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
@@ -226,7 +249,7 @@ mod tests {
             registry.signal(|it| it.idle = idle);
             registry.document()
         };
-        Activity::of(&replicas.iter().map(|it| (([127, 0, 0, 1], 1).into(), it.map(document))).collect())
+        Activity::of(&replicas.iter().map(|it| response(it.map(document))).collect::<Vec<_>>())
     }
 
     #[test]
@@ -235,7 +258,7 @@ mod tests {
         registry.enter(State::Running, "test");
         registry.signal(|it| (it.idle, it.version) = (true, 2));
         let received = serde_json::from_value(serde_json::json!(registry.document())).unwrap();
-        let responses = vec![(([127, 0, 0, 1], 1).into(), Some(received))];
+        let responses = [response(Some(received))];
         assert_eq!(Activity::of(&responses), Activity::Busy("api".to_owned()));
     }
 

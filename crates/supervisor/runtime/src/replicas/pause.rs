@@ -56,19 +56,19 @@ impl PauseOrder {
         };
 
         let selector = labels::selector(&release, self.predecessors());
-        let is_paused = async || match Box::pin(self.workload(api, &release)).await {
+        let is_paused = async || self.is_paused(api, &release).await;
+        let blocker = async || find_blocker(api, &selector).await;
+        Box::pin(wait_in_pause(self.timeout(), is_paused, blocker, progress)).await
+    }
+
+    /// Asks whether the release is paused. Returns `None` if the request should be repeated.
+    async fn is_paused(self, api: &ManagementApi, release: &ReleaseObjects) -> Option<bool> {
+        match Box::pin(self.workload(api, release)).await {
             Ok(workload) => Some(workload.is_some_and(|it| has_paused_label(&it))),
             // An uninstall removes the permission, and a custom chart may not grant it.
             Err(error) if error.is_forbidden() || error.is_unauthorized() => Some(false),
             Err(_) => None,
-        };
-        // A failed request also blocks, because the Pods may still run.
-        let blocker = async || match Box::pin(list::<Pod>(api, &selector)).await {
-            Ok(pods) => pods.into_iter().find(|pod| !pod.is_finished()).and_then(|pod| pod.metadata.name),
-            Err(error) => Some(error.summary()),
-        };
-
-        Box::pin(wait_in_pause(self.timeout(), is_paused, blocker, progress)).await
+        }
     }
 
     /// Reads this component's own workload. The update that scales it to 0 also sets the label, whereas
@@ -88,6 +88,15 @@ impl PauseOrder {
                 find::<PartialObjectMeta<StatefulSet>>(api, &name).await?.map(|it| it.metadata)
             }
         })
+    }
+}
+
+/// Returns the name of a selected Pod that has not finished. If the request fails, returns its error
+/// instead, because the Pods may still run.
+async fn find_blocker(api: &ManagementApi, selector: &str) -> Option<String> {
+    match Box::pin(list::<Pod>(api, selector)).await {
+        Ok(pods) => pods.into_iter().find(|pod| !pod.is_finished()).and_then(|pod| pod.metadata.name),
+        Err(error) => Some(error.summary()),
     }
 }
 

@@ -12,6 +12,7 @@ mod pending;
 mod status;
 
 use std::cell::Cell;
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -127,12 +128,7 @@ pub(crate) struct Restarter<'a, S> {
 }
 
 impl<S: Supervised> Restarter<'_, S> {
-    /// Handles changes until a channel is closed. A restart takes these steps:
-    ///
-    /// 1. Wait until the restart is allowed, without the lock, which other replicas may need.
-    /// 2. Acquire the lock, and add the changes that have arrived in the meantime.
-    /// 3. Check again, because the replicas may have changed during the wait for the lock.
-    /// 4. Request the restart, and hold the lock until its outcome is known.
+    /// Handles changes until a channel is closed.
     pub(crate) async fn follow(
         mut self,
         mut changes: mpsc::Receiver<Change>,
@@ -155,53 +151,72 @@ impl<S: Supervised> Restarter<'_, S> {
                 }
             };
             // Not every change needs a restart.
-            let Some(mut pending) = pending else { continue };
+            let Some(pending) = pending else { continue };
 
-            let mut monitor = PeerMonitor::new(self.replicas.clone(), self.health.clone());
-            // A child that has restarted in the meantime, for any reason, already has the new
-            // files.
-            while !self.is_loaded(&pending) {
-                self.registry.signal(|it| it.restart_pending = true);
-                let registry = self.registry.clone();
-                let status = PendingStatus::new(&registry, &pending);
-                self.until_allowed(&pending, &mut monitor, &status).await;
-                if self.is_loaded(&pending) {
-                    break;
-                }
-
-                let mut lock = ReportedLock { lock: &mut self.lock, status: &status };
-                let guard = acquire_restart_lock(&mut lock, &status).await;
-                drop(status);
-                while let Ok(further) = changes.try_recv() {
-                    pending.add(&further);
-                }
-
-                // `is_loaded` comes last, because the child can hibernate while `allowed` runs. A
-                // stopped child needs no restart.
-                if self.allowed(&pending, &mut monitor).await.is_err() || self.is_loaded(&pending) {
-                    // The replica that this one waits for may need the lock to become ready.
-                    release(guard).await;
-                    continue;
-                }
-
-                let mut tracker = RestartTracker { before: self.registry.document().pid, began: false };
-                let reason = format!("to load {}", pending.describe());
-                if restarts.send(RestartReason(reason)).await.is_err() {
-                    return;
-                }
-                let outcome = self.outcome(&mut tracker).await;
-                release(guard).await;
-
-                if outcome == Outcome::Restarted {
-                    break;
-                }
-                tracing::info!("the restart was postponed; requesting it again");
+            if self.carry_out(pending, &mut changes, &restarts).await.is_break() {
+                return;
             }
         }
     }
 
+    /// Restarts the child until it has loaded `pending`. Breaks if `restarts` is closed. An attempt
+    /// takes these steps:
+    ///
+    /// 1. Wait until the restart is allowed, without the lock, which other replicas may need.
+    /// 2. Acquire the lock, and add the changes that have arrived in the meantime.
+    /// 3. Check again, because the replicas may have changed during the wait for the lock.
+    /// 4. Request the restart, and hold the lock until its outcome is known.
+    async fn carry_out(
+        &mut self,
+        mut pending: PendingRestart,
+        changes: &mut mpsc::Receiver<Change>,
+        restarts: &mpsc::Sender<RestartReason>,
+    ) -> ControlFlow<()> {
+        let mut monitor = PeerMonitor::new(self.replicas.clone(), self.health.clone());
+        // A child that has restarted in the meantime, for any reason, already has the new
+        // files.
+        while self.is_needed(&pending) {
+            self.registry.signal(|it| it.restart_pending = true);
+            let registry = self.registry.clone();
+            let status = PendingStatus::new(&registry, &pending);
+            self.until_allowed(&pending, &mut monitor, &status).await;
+            if !self.is_needed(&pending) {
+                break;
+            }
+
+            let mut lock = ReportedLock { lock: &mut self.lock, status: &status };
+            let guard = acquire_restart_lock(&mut lock, &status).await;
+            drop(status);
+            while let Ok(further) = changes.try_recv() {
+                pending.add(&further);
+            }
+
+            // `is_needed` comes last, because the child can hibernate while `allowed` runs. A
+            // stopped child needs no restart.
+            if self.allowed(&pending, &mut monitor).await.is_err() || !self.is_needed(&pending) {
+                // The replica that this one waits for may need the lock to become ready.
+                release(guard).await;
+                continue;
+            }
+
+            let mut tracker = RestartTracker { before: self.registry.document().pid, began: false };
+            let reason = format!("to load {}", pending.describe());
+            if restarts.send(RestartReason(reason)).await.is_err() {
+                return ControlFlow::Break(());
+            }
+            let outcome = self.until_outcome(&mut tracker).await;
+            release(guard).await;
+
+            if outcome == Outcome::Restarted {
+                break;
+            }
+            tracing::info!("the restart was postponed; requesting it again");
+        }
+        ControlFlow::Continue(())
+    }
+
     /// Waits for the outcome of a requested restart, for up to [`RESTART_TIMEOUT`].
-    async fn outcome(&self, tracker: &mut RestartTracker) -> Outcome {
+    async fn until_outcome(&self, tracker: &mut RestartTracker) -> Outcome {
         let known = async {
             loop {
                 if let Some(outcome) = tracker.observe(&self.registry.document()) {
@@ -221,10 +236,9 @@ impl<S: Supervised> Restarter<'_, S> {
         tracker.after_timeout(&self.registry.document())
     }
 
-    /// Returns whether the restart is no longer needed: the child has the changes, or no child
-    /// runs.
-    fn is_loaded(&self, pending: &PendingRestart) -> bool {
-        pending.is_loaded(&self.registry.document(), &self.paths)
+    /// Returns whether a child runs that lacks some of the changes.
+    fn is_needed(&self, pending: &PendingRestart) -> bool {
+        !pending.is_loaded(&self.registry.document(), &self.paths)
     }
 
     /// Waits until the restart is allowed or no longer needed.
@@ -235,7 +249,7 @@ impl<S: Supervised> Restarter<'_, S> {
         status: &PendingStatus<'_>,
     ) {
         let mut last = String::new();
-        while !self.is_loaded(pending) {
+        while self.is_needed(pending) {
             let Err(delay) = self.allowed(pending, monitor).await else { return };
             status.delayed(&delay);
 

@@ -49,29 +49,37 @@ pub(super) enum SourceError {
 /// For each source, its files or a problem.
 pub(super) type Listing = Vec<Result<Vec<File>, SourceError>>;
 
+/// What a [`Catalog`] is made from.
+#[derive(Clone, PartialEq)]
+pub(super) struct Inputs {
+    pub(super) listing: Listing,
+    /// The API's address for nodes, which replaces the placeholders.
+    pub(super) address: Option<HostPort>,
+}
+
 /// The content of all files.
 #[derive(Default)]
 pub(super) struct Catalog {
     pub(super) definitions: Vec<Definition>,
     /// Why some definitions may be missing.
     pub(super) problems: Vec<String>,
-    /// The files and the API's address that the catalog was made from. `None` makes the next round
-    /// load the files again.
-    pub(super) inputs: Option<(Listing, Option<HostPort>)>,
+    /// `None` makes the next round load the files again.
+    pub(super) inputs: Option<Inputs>,
 }
 
 impl Catalog {
     /// Reads and parses all files, which blocks the thread.
-    pub(super) fn load(listing: &Listing, address: Option<&HostPort>) -> Self {
+    pub(super) fn load(inputs: &Inputs) -> Self {
+        let Inputs { listing, address } = inputs;
         let mut catalog = Self {
             definitions: Vec::new(),
             problems: listing.iter().filter_map(|it| it.as_ref().err().map(ToString::to_string)).collect(),
-            inputs: Some((listing.clone(), address.cloned())),
+            inputs: Some(inputs.clone()),
         };
 
         let readable_sources = listing.iter().flatten();
         for file in readable_sources.flatten() {
-            if let Err(error) = catalog.add(file, address) {
+            if let Err(error) = catalog.add(file, address.as_ref()) {
                 catalog.problems.push(format!("manifest {}: {error}", file.origin.file));
                 // An error of the operating system may not recur, so the next round must try again.
                 if error.raw_os_error().is_some() {
@@ -176,13 +184,10 @@ fn decode(file: impl Read) -> io::Result<String> {
         return Err(io::Error::other(format!("the file has more than {MAX_FILE_MIB} MiB of text; split it")));
     }
 
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        char::decode_utf16(content.as_chunks().0.iter().copied().map(unit)).map(Result::ok).collect()
-    };
     // A byte order mark identifies UTF-16.
     let text = match content.first_chunk() {
-        Some([0xff, 0xfe]) => utf16(u16::from_le_bytes),
-        Some([0xfe, 0xff]) => utf16(u16::from_be_bytes),
+        Some([0xff, 0xfe]) => from_utf16(&content, u16::from_le_bytes),
+        Some([0xfe, 0xff]) => from_utf16(&content, u16::from_be_bytes),
         _ => String::from_utf8(content).ok(),
     };
 
@@ -190,6 +195,12 @@ fn decode(file: impl Read) -> io::Result<String> {
     text.filter(|it: &String| !it.contains('\0')).ok_or_else(|| {
         io::Error::other("the file is not text; provide YAML or JSON, plain or with gzip, and without tar")
     })
+}
+
+/// Returns `None` for invalid UTF-16. `read_unit` sets the byte order.
+fn from_utf16(content: &[u8], read_unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let (pairs, _odd_byte) = content.as_chunks::<2>();
+    char::decode_utf16(pairs.iter().copied().map(read_unit)).map(Result::ok).collect()
 }
 
 #[cfg(test)]

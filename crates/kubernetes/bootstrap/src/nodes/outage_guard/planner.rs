@@ -10,7 +10,7 @@ use std::time::Duration;
 use net::health::NodeOutage;
 
 /// An outage needs this many unresponsive nodes, and this share of the ready ones.
-const MIN_NODES: usize = 2;
+pub(super) const MIN_NODES: usize = 2;
 const MIN_PERCENT: usize = 60;
 /// How long the guard continues after an outage, because kubelets reconnect one by one. This
 /// applies only to nodes that were already guarded for as long. The loss of a zone with an API
@@ -77,7 +77,58 @@ pub(super) struct Planner {
     failed_probes: u32,
 }
 
+/// What one plan knows about all nodes together.
+struct Situation {
+    /// Whether most nodes are unresponsive.
+    is_outage: bool,
+    /// Whether the cause appears to be the way to the API, and not the nodes.
+    is_cut_off: bool,
+    recovery_left: Duration,
+}
+
 impl Tracked {
+    /// Starts to track a Lease. A renewal is due as soon as the node is guarded.
+    fn new(lease: Lease, unresponsive_for: Duration) -> Self {
+        let recorded = lease.guarded_for;
+        Self { lease, unresponsive_for, since_renewal: MIN_RENEWAL_INTERVAL, recorded, is_guarded: false }
+    }
+
+    /// Returns the state after the next poll, which has found `lease` after `elapsed`.
+    fn after_poll(&self, mut lease: Lease, elapsed: Duration) -> Self {
+        let has_heartbeat = self.lease.renewed.abs_diff(lease.renewed) >= MIN_HEARTBEAT_MICROS;
+        if has_heartbeat {
+            // After failed polls, the heartbeat can be much older than its observation.
+            let unresponsive_for = lease.age.min(elapsed);
+            return Self::new(lease, unresponsive_for);
+        }
+
+        let recorded = lease.guarded_for;
+        let added = if self.is_guarded { elapsed } else { Duration::ZERO };
+        lease.guarded_for = recorded.max(self.lease.guarded_for + added);
+        Self {
+            lease,
+            unresponsive_for: self.unresponsive_for + elapsed,
+            since_renewal: self.since_renewal + elapsed,
+            recorded,
+            is_guarded: false,
+        }
+    }
+
+    /// Returns how much longer this unresponsive node may be guarded, out of `limit` in total.
+    fn guard_time_left(&self, situation: &Situation, limit: Duration) -> Duration {
+        let covered_for = if situation.is_cut_off {
+            limit
+        } else if self.recorded >= RECOVERY {
+            situation.recovery_left
+        } else if situation.is_outage && self.recorded.is_zero() {
+            // One renewal leaves time for the probes, and for the last connections to fail.
+            self.lease.duration
+        } else {
+            Duration::ZERO
+        };
+        covered_for.min(limit.saturating_sub(self.recorded))
+    }
+
     /// Whether the Lease is guarded, or has had no heartbeat for half of its duration. A kubelet
     /// renews after a quarter of the duration, so it has then missed two renewals.
     fn is_unresponsive(&self) -> bool {
@@ -101,26 +152,14 @@ impl Planner {
             self.recovery_left = RECOVERY;
         }
 
-        for (name, mut lease) in leases {
-            let recorded = lease.guarded_for;
-            let (unresponsive_for, since_renewal) = match before.remove(&name) {
-                // With `MIN_RENEWAL_INTERVAL`, a renewal is due as soon as the node is guarded.
-                None => (lease.age, MIN_RENEWAL_INTERVAL),
-                Some(old) if old.lease.renewed.abs_diff(lease.renewed) >= MIN_HEARTBEAT_MICROS => {
-                    // After failed polls, the heartbeat can be much older than its observation.
-                    (lease.age.min(elapsed), MIN_RENEWAL_INTERVAL)
-                }
-                Some(old) => {
-                    let added = if old.is_guarded { elapsed } else { Duration::ZERO };
-                    lease.guarded_for = lease.guarded_for.max(old.lease.guarded_for + added);
-                    (old.unresponsive_for + elapsed, old.since_renewal + elapsed)
-                }
+        for (name, lease) in leases {
+            let node = if let Some(old) = before.remove(&name) {
+                old.after_poll(lease, elapsed)
+            } else {
+                let unresponsive_for = lease.age;
+                Tracked::new(lease, unresponsive_for)
             };
-
-            self.nodes.insert(
-                name,
-                Tracked { lease, unresponsive_for, since_renewal, recorded, is_guarded: false },
-            );
+            self.nodes.insert(name, node);
         }
     }
 
@@ -199,21 +238,12 @@ impl Planner {
             self.recovery_left = Duration::ZERO;
         }
 
+        let situation =
+            Situation { is_outage: self.is_outage, is_cut_off, recovery_left: self.recovery_left };
         let mut status = NodeOutage::default();
         let mut renewals = Vec::new();
         for (name, node) in self.nodes.iter_mut().filter(|(_, node)| node.is_unresponsive()) {
-            let covered_for = if is_cut_off {
-                limit
-            } else if node.recorded >= RECOVERY {
-                self.recovery_left
-            } else if self.is_outage && node.recorded.is_zero() {
-                // One renewal leaves time for the probes, and for the last connections to fail.
-                node.lease.duration
-            } else {
-                Duration::ZERO
-            };
-
-            let left = covered_for.min(limit.saturating_sub(node.recorded));
+            let left = node.guard_time_left(&situation, limit);
             node.is_guarded = ready.contains(name) && !left.is_zero();
             if node.is_guarded || node.was_guarded() {
                 status.unreachable += 1;

@@ -1,6 +1,8 @@
 //! Finds an unavailable webhook that a Deployment's objects must pass, with dry runs in the
 //! namespace `default`.
 
+use std::collections::BTreeSet;
+
 use http::Method;
 use kube::{Client, Error};
 use serde_json::{Value, json};
@@ -59,7 +61,7 @@ pub(super) async fn probe(client: &Client) -> kube::Result<Option<FailedCall>> {
         match bounded::write(client, request).await {
             Err(Error::Api(status)) => {
                 if let Some(error) = status.message.strip_prefix(FAILED_CALL) {
-                    return describe(client, step, error).await.map(Some);
+                    return classify(client, step, error).await.map(Some);
                 }
             }
             other => other?,
@@ -77,19 +79,22 @@ async fn steps_with_webhooks(client: &Client) -> kube::Result<Vec<&'static Step>
     };
     let namespace_labels = Some(&namespace.value["metadata"]["labels"]);
 
-    let mut has_webhook = [false; STEPS.len()];
+    let mut selected = BTreeSet::new();
     let mut inspect = |webhook: &Webhook<'_>| {
-        for (found, &Step { group, resource, .. }) in has_webhook.iter_mut().zip(&STEPS) {
-            *found |= Request { group, resource, namespace_labels, labels: None }.depends_on(webhook.entry);
+        for &Step { group, resource, .. } in &STEPS {
+            let request = Request { group, resource, namespace_labels, labels: None };
+            if request.depends_on(webhook.entry) {
+                selected.insert(resource);
+            }
         }
     };
     webhooks::list(client, &mut inspect).await?;
 
-    Ok(STEPS.iter().zip(has_webhook).filter_map(|(step, found)| found.then_some(step)).collect())
+    Ok(STEPS.iter().filter(|step| selected.contains(step.resource)).collect())
 }
 
 /// Classifies a failed call. `error` is the API server's message after [`FAILED_CALL`].
-async fn describe(client: &Client, step: &Step, error: &str) -> kube::Result<FailedCall> {
+async fn classify(client: &Client, step: &Step, error: &str) -> kube::Result<FailedCall> {
     let resource = step.resource;
     let (webhook, details) = error.split_once("\": ").unwrap_or((error, ""));
     let Some((_url, cause)) = details.strip_prefix(NO_RESPONSE).and_then(|it| it.split_once("\": ")) else {
@@ -100,12 +105,12 @@ async fn describe(client: &Client, step: &Step, error: &str) -> kube::Result<Fai
     let message =
         one_line(&format!("webhook {webhook} blocks new {resource}, because it does not respond: {cause}"));
     let is_service_missing = cause.ends_with("not found");
-    let has_service = !is_service_missing && is_service(client, webhook).await?;
+    let has_service = !is_service_missing && is_called_through_service(client, webhook).await?;
     Ok(FailedCall { message, kind: if has_service { FailureKind::NoPod } else { FailureKind::Unreachable } })
 }
 
 /// Returns whether the webhook `name` is called through a Service, and not at a URL.
-async fn is_service(client: &Client, name: &str) -> kube::Result<bool> {
+async fn is_called_through_service(client: &Client, name: &str) -> kube::Result<bool> {
     let mut is_found = false;
     let mut inspect = |Webhook { entry, .. }: &Webhook<'_>| {
         is_found |= entry["name"] == name && entry["clientConfig"]["service"].is_object();

@@ -81,7 +81,7 @@ impl Flags {
         }
 
         let parsed = parse_flags(&arguments).map_err(|error| ConfigError::new("kube-apiserver", error))?;
-        Ok(Self(parsed.into_iter().map(|(name, value)| Flag { name, value }).collect()))
+        Ok(Self(parsed.into_iter().map(|it| Flag { name: it.name, value: it.value }).collect()))
     }
 
     /// Returns the last value of a flag. An empty value counts as missing.

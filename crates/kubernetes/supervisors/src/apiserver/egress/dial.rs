@@ -8,7 +8,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use net::tls::TlsError;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
 use super::relay::read_head;
@@ -23,6 +23,8 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(500);
 const RETRY_PERIOD: Duration = Duration::from_secs(5);
 /// The most bytes that are read of an agent's error message.
 const MAX_MESSAGE: u64 = 512;
+/// Marks the error message for a closed port. A missing route has the same status, 502.
+const REFUSAL: &str = "connection refused";
 
 /// No tunnel can be opened. kube-apiserver passes the message on to its client.
 #[derive(Debug, thiserror::Error)]
@@ -56,24 +58,42 @@ pub(super) async fn request<S: AsyncRead + AsyncWrite + Unpin>(
         Some("200") => Ok(stream),
         // A server without agents answers 500 in 0.36.0, and 503 in 0.37.2.
         Some("500" | "503") => Err(TunnelError::NoAgent),
-        Some("502") if is_refusal(&mut stream).await => Err(TunnelError::Refused),
+        Some("502") if read_message(&mut stream).await.contains(REFUSAL) => Err(TunnelError::Refused),
         _ => Err(TunnelError::Destination { status: status.to_owned() }),
     })
 }
 
-/// Whether the body of a 502 response reports a closed port. The status is the same for a missing
-/// route. The server closes the connection after the body.
-async fn is_refusal(body: impl AsyncRead + Unpin) -> bool {
+/// Reads an agent's error message from the body of a response. The server closes the connection
+/// after the body.
+async fn read_message(body: impl AsyncRead + Unpin) -> String {
     let mut message = Vec::new();
     // After an error, the part that has arrived decides.
     drop(body.take(MAX_MESSAGE).read_to_end(&mut message).await);
-    String::from_utf8_lossy(&message).contains("connection refused")
+    String::from_utf8_lossy(&message).into_owned()
 }
 
 /// The result of one attempt of [`repeat`].
 struct Finished<T> {
     is_first: bool,
     outcome: Result<T, TunnelError>,
+}
+
+/// The permits of one dial, which it keeps until it ends. One attempt runs without a permit.
+struct Permits<'a> {
+    parallel: &'a Semaphore,
+    held: Vec<SemaphorePermit<'a>>,
+}
+
+impl Permits<'_> {
+    /// Makes room for one attempt beside the `running` ones. Returns `false` if no permit is free.
+    fn try_reserve(&mut self, running: usize) -> bool {
+        if running > self.held.len()
+            && let Ok(permit) = self.parallel.try_acquire()
+        {
+            self.held.push(permit);
+        }
+        running <= self.held.len()
+    }
 }
 
 /// Calls `attempt` with 0, 1 and so on, until one attempt reaches the destination. Otherwise returns
@@ -86,22 +106,17 @@ pub(super) async fn repeat<T, F: Future<Output = Result<T, TunnelError>>>(
     let began = Instant::now();
     let mut running = FuturesUnordered::new();
     let mut started = 0;
-    let mut permits = Vec::new();
+    let mut permits = Permits { parallel, held: Vec::new() };
     let mut first_error = None;
 
     loop {
         let in_time = began.elapsed() < RETRY_PERIOD;
         let is_first = started == 0;
-        if is_first || (in_time && started < MAX_ATTEMPTS) {
-            // One attempt runs without a permit, so the next one needs as many as are running.
-            if running.len() > permits.len() {
-                permits.extend(parallel.try_acquire().ok());
-            }
-            if running.len() <= permits.len() {
-                let outcome = attempt(started);
-                running.push(async move { Finished { is_first, outcome: outcome.await } });
-                started += 1;
-            }
+        let wants_attempt = is_first || (in_time && started < MAX_ATTEMPTS);
+        if wants_attempt && permits.try_reserve(running.len()) {
+            let outcome = attempt(started);
+            running.push(async move { Finished { is_first, outcome: outcome.await } });
+            started += 1;
         }
 
         let gives_up = running.is_empty() || !in_time;

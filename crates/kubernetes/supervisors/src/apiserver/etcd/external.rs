@@ -14,7 +14,7 @@ use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use etcd_api::etcd_client;
 use etcd_client::{Client, GetOptions, KvClient, Txn, TxnOp};
 use futures_util::future::join_all;
-use net::health::{State, StatusRegistry};
+use net::health::{Problem, State, StatusRegistry};
 use pki_certificates::PublishedGenerations;
 use supervisor_flags::Release;
 use supervisor_runtime::config::process::Location;
@@ -43,21 +43,28 @@ const OWNER: &str = "owner";
 /// kine creates this key in an empty database.
 const KINE_HEALTH_KEY: &str = "/registry/health";
 
+/// Why no API server may start yet.
 #[derive(Debug, thiserror::Error)]
-enum Problem {
+enum Obstacle {
     #[error("{0}")]
     Etcd(Box<EtcdError>),
-    #[error("{0} runs etcd {1}; upgrade it to {MIN_VERSION} or later, or change etcd.external.endpoints")]
-    TooOld(String, Release),
-    #[error("{0} belongs to another etcd cluster than {1}; list one cluster in etcd.external.endpoints")]
-    TwoClusters(String, String),
+    #[error(
+        "{endpoint} runs etcd {version}; upgrade it to {MIN_VERSION} or later, or change \
+         etcd.external.endpoints"
+    )]
+    TooOld { endpoint: String, version: Release },
+    #[error(
+        "{endpoint} belongs to another etcd cluster than {first}; list one cluster in \
+         etcd.external.endpoints"
+    )]
+    TwoClusters { endpoint: String, first: String },
     #[error(transparent)]
     Conflict(#[from] Conflict),
     #[error(transparent)]
     Record(#[from] StoreError),
 }
 
-impl<E: Into<EtcdError>> From<E> for Problem {
+impl<E: Into<EtcdError>> From<E> for Obstacle {
     fn from(error: E) -> Self {
         Self::Etcd(Box::new(error.into()))
     }
@@ -101,8 +108,10 @@ impl ExternalEtcd {
         })
     }
 
+    /// Waits until etcd passes its checks. Claims the prefix on the way, which writes the cluster
+    /// record and the owner key.
     pub(crate) async fn until_usable(&self, progress: &dyn Progress) -> EtcdCluster {
-        let cluster = Box::pin(wait_for(&mut &*self, PACE, progress)).await;
+        let cluster = Box::pin(wait_for(&mut Claiming(self), PACE, progress)).await;
         self.was_usable.set(true);
         cluster
     }
@@ -132,7 +141,7 @@ impl ExternalEtcd {
 
     /// Checks that etcd responds, that the prefix is still ours, and, if `may_write`, that it
     /// accepts a write.
-    async fn probe(&self, may_write: bool) -> Result<(), net::health::Problem> {
+    async fn probe(&self, may_write: bool) -> Result<(), Problem> {
         let prefix = &self.etcd.prefix;
         let mut client = self.etcd.client().await.map_err(|it| probe::unavailable(&it, prefix))?.kv_client();
 
@@ -154,7 +163,7 @@ impl ExternalEtcd {
 
     /// Checks etcd, and takes the next step toward owning the prefix. Returns the cluster once an API
     /// server may start, or `None` if another call is needed.
-    async fn advance(&self) -> Result<Option<EtcdCluster>, Problem> {
+    async fn advance(&self) -> Result<Option<EtcdCluster>, Obstacle> {
         let claim = self.read_claim().await?;
         if let Some(claim) = &claim {
             // With a changed prefix, etcd would report only a missing permission.
@@ -171,7 +180,8 @@ impl ExternalEtcd {
         join_all(checks).await.into_iter().collect::<Result<(), _>>()?;
 
         let mut client = etcd_client(&[endpoint], &self.etcd.files).await?;
-        let content = self.content(&mut client, is_kine).await?;
+        self.try_write(&mut client).await?;
+        let content = self.read_content(&mut client, is_kine).await?;
 
         // Without a record, this control plane has no ID, so it cannot be the owner of a prefix.
         let Some(record) = &self.record else {
@@ -212,7 +222,7 @@ impl ExternalEtcd {
 
     /// Returns the claim, or `None` if none is recorded. Prefers the local copy, which does not need
     /// the management API.
-    async fn read_claim(&self) -> Result<Option<Claim>, Problem> {
+    async fn read_claim(&self) -> Result<Option<Claim>, Obstacle> {
         if let Ok(Some(copy)) = self.copy.read().await {
             return Ok(Some(copy));
         }
@@ -223,7 +233,7 @@ impl ExternalEtcd {
     /// Checks that the member at `endpoint` is recent enough, and belongs to the `cluster` that has
     /// responded at the endpoint `first`. A member without a status passes, because it may be down,
     /// or may show its status only to root.
-    async fn check_member(&self, endpoint: &str, first: &str, cluster: EtcdCluster) -> Result<(), Problem> {
+    async fn check_member(&self, endpoint: &str, first: &str, cluster: EtcdCluster) -> Result<(), Obstacle> {
         let status =
             async { etcd_client(&[endpoint.to_owned()], &self.etcd.files).await.ok()?.status().await.ok() };
         let Ok(Some(status)) = timeout(STATUS_TIMEOUT, status).await else {
@@ -235,21 +245,25 @@ impl ExternalEtcd {
         };
 
         if status.header().is_some_and(|it| it.cluster_id() != cluster.0) {
-            return Err(Problem::TwoClusters(endpoint.to_owned(), first.to_owned()));
+            return Err(Obstacle::TwoClusters { endpoint: endpoint.to_owned(), first: first.to_owned() });
         }
         if let Some(version) = too_old(status.version()) {
-            return Err(Problem::TooOld(endpoint.to_owned(), version));
+            return Err(Obstacle::TooOld { endpoint: endpoint.to_owned(), version });
         }
         Ok(())
     }
 
-    /// Checks the permission to write, and returns what the prefix holds.
-    async fn content(&self, client: &mut Client, is_kine: bool) -> Result<Content, EtcdError> {
+    /// Proves the permission to write, by deleting a key that is never stored.
+    async fn try_write(&self, client: &mut Client) -> Result<(), EtcdError> {
         // Unlike a put, this proves the write permission even while etcd is out of space.
         // kine deletes only in a transaction of this form.
         let key = self.etcd.key("write-check");
         client.txn(Txn::new().and_then([TxnOp::get(key.as_str(), None), TxnOp::delete(key, None)])).await?;
+        Ok(())
+    }
 
+    /// Returns what the prefix holds.
+    async fn read_content(&self, client: &mut Client, is_kine: bool) -> Result<Content, EtcdError> {
         let built_in = if is_kine { client.get(KINE_HEALTH_KEY, None).await?.count() } else { 0 };
         let all = GetOptions::new().with_prefix().with_count_only();
         let keys = client.get(self.etcd.prefix.as_str(), Some(all)).await?.count();
@@ -269,36 +283,44 @@ fn too_old(version: &str) -> Option<Release> {
     (version < minimum).then_some(version)
 }
 
-impl Condition for &ExternalEtcd {
+/// The wait for a usable prefix. Each check takes one step toward owning it.
+struct Claiming<'a>(&'a ExternalEtcd);
+
+impl Condition for Claiming<'_> {
     type Output = EtcdCluster;
 
     fn awaits(&self) -> String {
-        format!("the prefix {} in the external etcd", self.prefix())
+        format!("the prefix {} in the external etcd", self.0.prefix())
     }
 
     async fn check(&mut self) -> CheckResult<EtcdCluster> {
-        let result = Box::pin(self.advance()).await;
+        let result = Box::pin(self.0.advance()).await;
         let rejection = match &result {
-            Err(Problem::Conflict(conflict)) => Some(net::health::Problem::rejected(&conflict.to_string())),
+            Err(Obstacle::Conflict(conflict)) => Some(Problem::rejected(&conflict.to_string())),
             _ => None,
         };
-        self.registry.problem("externalEtcd", rejection);
+        self.0.registry.problem("externalEtcd", rejection);
 
-        // Remedies come first, because the errors of several members can be long.
-        CheckResult::NotYet(match result {
-            Ok(Some(cluster)) => return CheckResult::Met(cluster),
-            Ok(None) => "claiming the prefix".to_owned(),
-            Err(Problem::Etcd(why)) => match why.denial() {
-                Some(denial @ Denial::Permission(_)) => {
-                    format!("correct etcd.external.prefix, or {} ({why})", denial.remedy(&self.etcd.prefix))
-                }
-                _ => format!(
-                    "check etcd.external.endpoints, etcd's health, and the client certificate and its \
-                     ca.crt ({why})"
-                ),
-            },
-            Err(other) => base_telemetry::error_chain(&other),
-        })
+        match result {
+            Ok(Some(cluster)) => CheckResult::Met(cluster),
+            Ok(None) => CheckResult::NotYet("claiming the prefix".to_owned()),
+            Err(Obstacle::Etcd(why)) => CheckResult::NotYet(with_remedy(&why, &self.0.etcd.prefix)),
+            Err(other) => CheckResult::NotYet(base_telemetry::error_chain(&other)),
+        }
+    }
+}
+
+/// Describes a failed request. The remedy comes first, because the errors of several members can be
+/// long.
+fn with_remedy(why: &EtcdError, prefix: &str) -> String {
+    match why.denial() {
+        Some(denial @ Denial::Permission(_)) => {
+            format!("correct etcd.external.prefix, or {} ({why})", denial.remedy(prefix))
+        }
+        _ => format!(
+            "check etcd.external.endpoints, etcd's health, and the client certificate and its \
+             ca.crt ({why})"
+        ),
     }
 }
 

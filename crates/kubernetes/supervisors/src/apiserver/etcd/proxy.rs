@@ -154,7 +154,13 @@ impl Backends for MemberBackends {
         let state = match linearizable_read(&mut member.client, NO_PREFIX).await {
             Ok(header) => {
                 self.record_success(header.cluster);
-                if member.leads(header.term).await { BackendState::Leader } else { BackendState::Serving }
+                let leads = match member.known_leadership(header.term) {
+                    Some(known) => known.leads,
+                    None => member.refresh_leadership().await,
+                };
+                // The leader is preferred because a follower forwards writes. If the leader has just
+                // died, such a write hangs for etcd's timeout of 7 s. A direct connection breaks at once.
+                if leads { BackendState::Leader } else { BackendState::Serving }
             }
             Err(error) => {
                 self.record_failure(&error);
@@ -190,17 +196,13 @@ impl Member {
         Self { client, leadership: None }
     }
 
-    /// Returns whether the member leads in `term`, with one request per term.
-    ///
-    /// The leader is preferred because a follower forwards writes. If the leader has just died,
-    /// such a write hangs for etcd's timeout of 7 s. A direct connection breaks at once instead.
-    async fn leads(&mut self, term: u64) -> bool {
-        if let Some(known) = self.leadership
-            && known.term == term
-        {
-            return known.leads;
-        }
+    /// Returns the cached answer for `term`. One is enough, because a term has at most one leader.
+    fn known_leadership(&self, term: u64) -> Option<Leadership> {
+        self.leadership.filter(|known| known.term == term)
+    }
 
+    /// Asks the member whether it leads, and caches and returns the answer.
+    async fn refresh_leadership(&mut self) -> bool {
         // Without a status, the member counts as a follower, and the next probe asks again.
         let Ok(status) = self.client.status().await else { return false };
         let Some(header) = status.header() else { return false };

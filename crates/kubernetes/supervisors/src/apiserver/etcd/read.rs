@@ -270,7 +270,7 @@ impl Condition for EtcdQuorum {
     }
 
     async fn check(&mut self) -> CheckResult<EtcdCluster> {
-        if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::unavailable_reason) {
+        if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::skip_if_unavailable) {
             return CheckResult::NotYet(why);
         }
         match self.read().await {

@@ -164,7 +164,7 @@ impl ApiServerHealth {
             }
         };
 
-        let probe = if may_probe && !self.is_probing { Some(self.choose_probe(now)) } else { None };
+        let probe = if may_probe && !self.is_probing { Some(self.begin_probe(now)) } else { None };
         self.decide(probe, now)
     }
 
@@ -284,22 +284,26 @@ impl ApiServerHealth {
     }
 
     /// Takes turns in the order /readyz, object, /livez, and skips the rare probes unless they are due.
-    fn choose_probe(&mut self, now: Duration) -> Probe {
+    fn choose_probe(&self, now: Duration) -> Probe {
         let read_is_due = self.was_ready()
             && (now >= self.next_object || self.checks != Checks::Pass || self.storage.read_failed());
         let livez_interval = if self.has_lasting_trouble(now) { SPARE_INTERVAL } else { LIVEZ_INTERVAL };
 
-        let probe = match self.latest_probe() {
-            Some(Probe::Readyz) if read_is_due => {
-                self.next_object = now + SPARE_INTERVAL;
-                Probe::Object
-            }
-            Some(Probe::Readyz | Probe::Object) if now >= self.last_livez + livez_interval => {
-                self.last_livez = now;
-                Probe::Livez
-            }
+        match self.latest_probe() {
+            Some(Probe::Readyz) if read_is_due => Probe::Object,
+            Some(Probe::Readyz | Probe::Object) if now >= self.last_livez + livez_interval => Probe::Livez,
             _ => Probe::Readyz,
-        };
+        }
+    }
+
+    /// Returns the next probe, and records that it is sent now.
+    fn begin_probe(&mut self, now: Duration) -> Probe {
+        let probe = self.choose_probe(now);
+        match probe {
+            Probe::Object => self.next_object = now + SPARE_INTERVAL,
+            Probe::Livez => self.last_livez = now,
+            Probe::Readyz => {}
+        }
 
         self.latest = Some(SentProbe { probe, sent: now });
         self.is_probing = true;

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use net::health::{Problem, Reason, State, StatusRegistry};
+use net::health::{Problem, Reason, State, StatusDocument, StatusRegistry};
 use net::tls::TlsFiles;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -49,19 +49,13 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, m
     let requests_url = format!("{url}/dump_requests");
     let mut levels = Levels::default();
     let mut due = Instant::now();
-    // Set while the notice is reported.
-    let mut throttled_at = None::<Instant>;
+    let mut notice = Notice { registry: &registry, throttled_at: None };
     let mut was_slow = false;
 
     loop {
         registry.next_check(BUSY_INTERVAL).await;
         let status = registry.document();
-        if let Some(at) = throttled_at
-            && (at.elapsed() >= NOTICE_LASTS || status.state == State::Asleep)
-        {
-            throttled_at = None;
-            registry.problem(CHECK, None);
-        }
+        notice.expire(&status);
         registry.until_awake().await;
 
         // When the child becomes slow, one extra scrape finds the client behind the overload. More
@@ -69,7 +63,8 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, m
         let is_slow = status.signals.is_slow();
         let has_slowed = is_slow && !was_slow;
         was_slow = is_slow;
-        if status.state != State::Running || (Instant::now() < due && !has_slowed) {
+        let is_due = has_slowed || Instant::now() >= due;
+        if status.state != State::Running || !is_due {
             continue;
         }
 
@@ -94,19 +89,43 @@ async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry, m
         let client = describe(level, &rows);
 
         if throttled.is_some() {
-            let is_new_notice = throttled_at.is_none();
-            throttled_at = Some(Instant::now());
-            // The last rejections are counted after the client has gone. Without rows, an existing
-            // notice is kept, because it still names the client.
-            if is_new_notice || !rows.is_empty() {
-                registry.problem(CHECK, Some(notice(&client)));
-            }
+            notice.renew(&client, &rows);
         }
         main_client.replace(Some(client));
     }
 }
 
-fn notice(client: &str) -> Problem {
+/// The report that clients are throttled.
+struct Notice<'a> {
+    registry: &'a StatusRegistry,
+    /// The time of the last throttling. `None` while nothing is reported.
+    throttled_at: Option<Instant>,
+}
+
+impl Notice<'_> {
+    /// Withdraws the notice after [`NOTICE_LASTS`], or when the API server sleeps.
+    fn expire(&mut self, status: &StatusDocument) {
+        let Some(at) = self.throttled_at else { return };
+        if at.elapsed() >= NOTICE_LASTS || status.state == State::Asleep {
+            self.throttled_at = None;
+            self.registry.problem(CHECK, None);
+        }
+    }
+
+    /// Reports that `client` is throttled now. `rows` are the requests from which it was described.
+    fn renew(&mut self, client: &str, rows: &str) {
+        let is_new = self.throttled_at.is_none();
+        self.throttled_at = Some(Instant::now());
+
+        // The last rejections are counted after the client has gone. Without rows, an existing
+        // notice is kept, because it still names the client.
+        if is_new || !rows.is_empty() {
+            self.registry.problem(CHECK, Some(clients_throttled(client)));
+        }
+    }
+}
+
+fn clients_throttled(client: &str) -> Problem {
     Problem::new(
         Reason::ClientsThrottled,
         format!("flow control has recently delayed or rejected requests, mostly of {client}"),

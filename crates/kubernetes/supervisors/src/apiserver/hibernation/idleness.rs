@@ -16,7 +16,7 @@ const MAX_FREEZE: Duration = Duration::from_mins(30);
 pub(super) struct Idleness {
     /// How long the API server must be unused to count as idle.
     after: Duration,
-    last_busy: Duration,
+    last_needed: Duration,
     all_idle_since: Option<Duration>,
     /// When the API server first fell asleep after it was last needed.
     asleep_since: Option<Duration>,
@@ -24,13 +24,13 @@ pub(super) struct Idleness {
 
 impl Idleness {
     pub(super) fn new(after: Duration) -> Self {
-        Self { after, last_busy: Duration::ZERO, all_idle_since: None, asleep_since: None }
+        Self { after, last_needed: Duration::ZERO, all_idle_since: None, asleep_since: None }
     }
 
     /// Records that this API server was needed at `at`, which may be in the past.
-    pub(super) fn busy(&mut self, at: Duration) {
-        if at > self.last_busy {
-            self.last_busy = at;
+    pub(super) fn record_need(&mut self, at: Duration) {
+        if at > self.last_needed {
+            self.last_needed = at;
             self.all_idle_since = None;
             self.asleep_since = None;
         }
@@ -50,18 +50,21 @@ impl Idleness {
     }
 
     pub(super) fn is_idle(&self, now: Duration) -> bool {
-        now.saturating_sub(self.last_busy) >= self.after
+        now.saturating_sub(self.last_needed) >= self.after
     }
 
-    /// Records whether all replicas have reported that they are idle, and returns whether to sleep.
-    pub(super) fn may_sleep(&mut self, now: Duration, all_are_idle: bool) -> bool {
+    /// Records whether all replicas have reported that they are idle.
+    pub(super) fn observe_replicas(&mut self, now: Duration, all_are_idle: bool) {
         if !all_are_idle || !self.is_idle(now) {
             self.all_idle_since = None;
-            return false;
+        } else if self.all_idle_since.is_none() {
+            self.all_idle_since = Some(now);
         }
+    }
 
-        let all_idle_since = *self.all_idle_since.get_or_insert(now);
-        now.saturating_sub(all_idle_since) >= NOTICE
+    /// Returns whether all replicas have been idle for [`NOTICE`].
+    pub(super) fn may_sleep(&self, now: Duration) -> bool {
+        self.all_idle_since.is_some_and(|since| now.saturating_sub(since) >= NOTICE)
     }
 }
 
@@ -78,7 +81,7 @@ mod tests {
         let freezes = [1, 31, 41].map(|now| idleness.fall_asleep(minutes(now), minutes(40)));
         assert_eq!(freezes, [30, 10, 0].map(minutes));
 
-        idleness.busy(minutes(50));
+        idleness.record_need(minutes(50));
         assert_eq!(idleness.fall_asleep(minutes(51), minutes(40)), MAX_FREEZE);
     }
 
@@ -95,10 +98,11 @@ mod tests {
                 let now = Duration::from_secs(second);
                 if busy {
                     last_busy = second;
-                    idleness.busy(now);
+                    idleness.record_need(now);
                 }
                 undisturbed = if all_are_idle && second >= last_busy + after { undisturbed + 1 } else { 0 };
-                prop_assert_eq!(idleness.may_sleep(now, all_are_idle), undisturbed > NOTICE.as_secs());
+                idleness.observe_replicas(now, all_are_idle);
+                prop_assert_eq!(idleness.may_sleep(now), undisturbed > NOTICE.as_secs());
             }
         }
     }

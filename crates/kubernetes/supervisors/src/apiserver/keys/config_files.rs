@@ -66,11 +66,11 @@ pub(crate) struct FileSettings {
 /// The generated files and their sources.
 #[derive(Debug)]
 pub(crate) struct ConfigFiles {
-    generation: PathBuf,
-    keys: PathBuf,
+    generation_file: PathBuf,
+    keys_file: PathBuf,
     settings: FileSettings,
-    authentication: PathBuf,
-    encryption: PathBuf,
+    authentication_file: PathBuf,
+    encryption_file: PathBuf,
     /// `None` until both files exist.
     written: RefCell<Option<EncryptionVersion>>,
     changes: RefCell<FileChanges>,
@@ -90,11 +90,11 @@ pub(crate) struct EncryptionVersion {
 impl ConfigFiles {
     pub(crate) fn new(paths: &Paths, settings: FileSettings) -> Self {
         Self {
-            generation: paths.shared_key(SharedKeySet::Encryption, SharedKeySet::GENERATION),
-            keys: paths.shared_key(SharedKeySet::Encryption, SharedKeySet::ENCRYPTION),
+            generation_file: paths.shared_key(SharedKeySet::Encryption, SharedKeySet::GENERATION),
+            keys_file: paths.shared_key(SharedKeySet::Encryption, SharedKeySet::ENCRYPTION),
             settings,
-            authentication: paths.configuration(AUTHENTICATION),
-            encryption: paths.configuration(ENCRYPTION),
+            authentication_file: paths.configuration(AUTHENTICATION),
+            encryption_file: paths.configuration(ENCRYPTION),
             written: RefCell::default(),
             changes: RefCell::default(),
             has_failed: Cell::new(false),
@@ -106,14 +106,14 @@ impl ConfigFiles {
     pub(crate) fn refresh(&self) -> Result<(), RenderError> {
         let mut written = self.written.borrow_mut();
         if written.is_none() {
-            write_private(&self.authentication, &pretty(&self.render_authentication()?))?;
+            write_private(&self.authentication_file, &pretty(&self.render_authentication()?))?;
         }
 
         let (generation, configuration) = self.render_encryption()?;
         let encryption = pretty(&configuration);
         let hash = sha256_hex(&encryption);
         if written.as_ref().is_none_or(|it| it.hash != hash) {
-            write_private(&self.encryption, &encryption)?;
+            write_private(&self.encryption_file, &encryption)?;
         }
         *written = Some(EncryptionVersion { hash, generation });
         Ok(())
@@ -124,10 +124,10 @@ impl ConfigFiles {
         self.written.borrow().clone().unwrap_or_default()
     }
 
-    fn generation(&self) -> Result<u64, RenderError> {
-        let text = read_private(&self.generation, MAX_FILE_SIZE)?;
+    fn read_generation(&self) -> Result<u64, RenderError> {
+        let text = read_private(&self.generation_file, MAX_FILE_SIZE)?;
         let number = str::from_utf8(&text).ok().and_then(|text| text.trim().parse().ok());
-        number.ok_or_else(|| RenderError::Generation { path: self.generation.clone() })
+        number.ok_or_else(|| RenderError::Generation { path: self.generation_file.clone() })
     }
 
     /// Like [`Self::refresh`], but reports an error as a problem and keeps the last good files.
@@ -162,18 +162,18 @@ impl ConfigFiles {
     /// Returns the generation of the keys, and the `EncryptionConfiguration` with exactly those
     /// keys.
     fn render_encryption(&self) -> Result<(u64, serde_json::Value), RenderError> {
-        let mut generation = self.generation()?;
+        let mut generation = self.read_generation()?;
         loop {
-            let bytes = read_private(&self.keys, MAX_FILE_SIZE)?;
+            let bytes = read_private(&self.keys_file, MAX_FILE_SIZE)?;
             // Retry if the keys were replaced during the read. Generations are minutes apart.
-            let generation_after_read = self.generation()?;
+            let generation_after_read = self.read_generation()?;
             if generation_after_read != generation {
                 generation = generation_after_read;
                 continue;
             }
 
             let keys = encryption_keys(&bytes)
-                .map_err(|source| RenderError::Keys { path: self.keys.clone(), source })?;
+                .map_err(|source| RenderError::Keys { path: self.keys_file.clone(), source })?;
             return Ok((generation, encryption_configuration(&keys, &self.settings.encryption)));
         }
     }

@@ -65,6 +65,13 @@ struct Subject {
     cluster: Option<EtcdCluster>,
 }
 
+/// The KMS key that encrypts, as kube-apiserver has last reported it.
+struct KmsKey {
+    /// `None` before the first lookup, and if no plugin encrypts.
+    hash: Option<String>,
+    next_lookup: Instant,
+}
+
 /// The task that runs the scans of one API server.
 struct Scanner {
     etcd: EtcdQuorum,
@@ -81,9 +88,7 @@ impl Scanner {
         let mut subject = None;
         // `None` once the subject is confirmed.
         let mut scan = None;
-        // The hash of the current KMS key. `None` if no plugin encrypts.
-        let mut kms_key = None;
-        let mut kms_key_due = Instant::now();
+        let mut kms_key = KmsKey { hash: None, next_lookup: Instant::now() };
         let mut files = FileChanges::default();
 
         loop {
@@ -102,34 +107,40 @@ impl Scanner {
             if subject != Some(current) {
                 subject = Some(current);
                 scan = Some(Scan::new(&self.etcd.prefix));
-                kms_key_due = Instant::now();
+                kms_key.next_lookup = Instant::now();
                 // Generation 0 withdraws an earlier confirmation.
                 registry.key_generation(PublishedGenerations::SCANNED, 0);
                 self.report("a scan of etcd for objects that need the old key");
             }
             let Some(running) = &mut scan else { continue };
 
-            if Instant::now() >= kms_key_due {
-                let latest = match Box::pin(current_kms_key(&self.metrics, &self.context)).await {
-                    Ok(latest) => latest,
-                    Err(why) => {
-                        self.report(&format!("kube-apiserver to report the current KMS key: {why}"));
-                        tokio::time::sleep(KMS_KEY_INTERVAL).await;
-                        continue;
-                    }
-                };
-                // The values that have passed so far may need the previous KMS key.
-                if latest != kms_key {
-                    *running = Scan::new(&self.etcd.prefix);
-                }
-                kms_key = latest;
-                kms_key_due = Instant::now() + KMS_KEY_INTERVAL;
+            if let Err(why) = self.follow_kms_key(&mut kms_key, running).await {
+                self.report(&format!("kube-apiserver to report the current KMS key: {why}"));
+                tokio::time::sleep(KMS_KEY_INTERVAL).await;
+                continue;
             }
 
-            if self.attempt(running, current, &request, kms_key.as_deref()).await {
+            let is_confirmed = self.attempt(running, current, &request, kms_key.hash.as_deref()).await;
+            if is_confirmed {
                 scan = None;
             }
         }
+    }
+
+    /// Looks up the KMS key if that is due, and restarts `scan` if the key has changed. The error is
+    /// a status message.
+    async fn follow_kms_key(&self, key: &mut KmsKey, scan: &mut Scan) -> Result<(), String> {
+        if Instant::now() < key.next_lookup {
+            return Ok(());
+        }
+
+        let hash = Box::pin(current_kms_key(&self.metrics, &self.context)).await?;
+        // The values that have passed so far may need the previous KMS key.
+        if hash != key.hash {
+            *scan = Scan::new(&self.etcd.prefix);
+        }
+        *key = KmsKey { hash, next_lookup: Instant::now() + KMS_KEY_INTERVAL };
+        Ok(())
     }
 
     /// Continues `scan`, and reports the result. Returns whether no value needs an old key.
@@ -274,8 +285,9 @@ impl Scan {
                 return Ok(Some(Found { etcd_key: self.position(), needs }));
             }
 
-            let keys = boundaries.read(&client).await?;
-            // A wrong prefix, or an etcd that has lost the data, would look clean.
+            let boundary_page = boundaries.read(&client).await?;
+            // A wrong prefix, or an etcd that has lost the data, would look clean. The ranges that
+            // have passed then prove nothing, so the scan starts over.
             if let Some(external) = external
                 && !external.is_owned(&mut client).await?
             {
@@ -283,36 +295,37 @@ impl Scan {
                 return Err(EtcdError::NotOwned);
             }
 
-            let revision = keys.header().ok_or(EtcdError::NoHeader)?.revision();
+            let revision = boundary_page.header().ok_or(EtcdError::NoHeader)?.revision();
             // The end is an existing key, because PostgreSQL rejects an appended zero byte there.
-            let mut end = match keys.kvs().last() {
+            let mut range_end = match boundary_page.kvs().last() {
                 Some(last) if !boundaries.is_finished() => last.key().to_vec(),
                 _ => self.end.clone(),
             };
 
-            let passed = self.check_range(&client, &mut value_pages, &end, revision, &check).await?;
+            let passed = self.check_range(&client, &mut value_pages, &range_end, revision, &check).await?;
             if let Some(key) = passed.stopped_at {
-                end = key;
-                boundaries = self.boundaries_after(&end);
+                range_end = key;
+                boundaries = self.boundaries_after(&range_end);
             }
 
-            let is_last = end == self.end;
+            let is_last = range_end == self.end;
+            let is_empty = range_end == self.next;
             // An empty range is not counted, because etcd denies that to a user who is limited to a
             // prefix.
-            if end == self.next && !is_last {
+            if is_empty && !is_last {
                 continue;
             }
 
-            let count_only = range_until(&end, revision).with_count_only();
+            let count_only = range_until(&range_end, revision).with_count_only();
             let count = client.get(self.next.as_slice(), Some(count_only)).await?.count();
-            if !passed.listing.is_complete(&end, count) {
+            if !passed.listing.is_complete(&range_end, count) {
                 return Err(EtcdError::Inconsistent(self.position()));
             }
 
             if is_last {
                 return Ok(None);
             }
-            self.next = end;
+            self.next = range_end;
         }
     }
 

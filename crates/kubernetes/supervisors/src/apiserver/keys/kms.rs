@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use net::health::{Problem, Reason, StatusRegistry};
+use net::health::{Problem, Reason, StatusDocument, StatusRegistry};
 use net::tls::TlsFiles;
 use supervisor_runtime::Context;
 use tokio::time::Instant;
@@ -28,44 +28,73 @@ pub(crate) fn start(base: &str, front_proxy: TlsFiles, context: &Context) -> Opt
     })
 }
 
+/// Decides when the metrics are scraped.
+struct Schedule {
+    last_scrape: Instant,
+    next_scrape: Instant,
+    was_serving: bool,
+}
+
+impl Schedule {
+    /// Returns whether scrapes are suspended. A slow child is scraped rarely, because a scrape adds
+    /// to its load.
+    fn spares_slow_child(&self, status: &StatusDocument) -> bool {
+        status.signals.is_slow() && status.is_serving() && self.last_scrape.elapsed() < SLOW_INTERVAL
+    }
+
+    /// Makes a scrape due at once if the child has begun or ceased to serve.
+    fn observe(&mut self, is_serving: bool) {
+        if is_serving != self.was_serving {
+            self.was_serving = is_serving;
+            self.next_scrape = Instant::now();
+        }
+    }
+
+    fn is_due(&self) -> bool {
+        Instant::now() >= self.next_scrape
+    }
+
+    fn record_scrape(&mut self, pause: Duration) {
+        self.last_scrape = Instant::now();
+        self.next_scrape = self.last_scrape + pause;
+    }
+}
+
 async fn monitor(url: String, front_proxy: TlsFiles, registry: StatusRegistry) {
-    let mut due = Instant::now();
-    let mut scraped = Instant::now();
-    let mut was_serving = false;
-    let mut failures = Vec::new();
+    let mut schedule =
+        Schedule { last_scrape: Instant::now(), next_scrape: Instant::now(), was_serving: false };
+    let mut earlier_failures: Vec<String> = Vec::new();
 
     loop {
         registry.next_check(POLL_INTERVAL).await;
         registry.until_awake().await;
 
         let status = registry.document();
-        // A slow child is scraped rarely, because a scrape adds to its load.
-        if status.signals.is_slow() && status.is_serving() && scraped.elapsed() < SLOW_INTERVAL {
+        if schedule.spares_slow_child(&status) {
+            continue;
+        }
+        schedule.observe(status.is_serving());
+        if !schedule.is_due() {
             continue;
         }
 
-        let serves = status.is_serving();
-        let has_changed = serves != was_serving;
-        was_serving = serves;
-        if !has_changed && Instant::now() < due {
+        let Ok(metrics) = scrape(&url, &front_proxy, &[KMS_KEY_METRIC, OPERATIONS_METRIC]).await else {
+            // The key is unknown. The last report of failures stays while the child restarts.
+            registry.signal(|it| it.kms_key_hash = None);
+            schedule.record_scrape(FAST_INTERVAL);
             continue;
-        }
-
-        let metrics = scrape(&url, &front_proxy, &[KMS_KEY_METRIC, OPERATIONS_METRIC]).await.ok();
-        scraped = Instant::now();
-        let key = metrics.as_deref().and_then(newest_key_hash);
+        };
+        let key = newest_key_hash(&metrics);
         registry.signal(|it| it.kms_key_hash = key.map(str::to_owned));
-        due = Instant::now() + FAST_INTERVAL;
 
-        // The last report stays while the child restarts.
-        let Some(metrics) = metrics else { continue };
-        let before = std::mem::replace(&mut failures, failed_decryptions(&metrics));
+        let failures = failed_decryptions(&metrics);
         // A counter that has risen makes a line that the previous scrape did not have.
-        let is_failing = failures.iter().any(|sample| !before.contains(sample));
+        let is_failing = failures.iter().any(|sample| !earlier_failures.contains(sample));
+        earlier_failures = failures;
         registry.problem("kmsDecryption", is_failing.then(problem));
-        if serves && !is_failing {
-            due = Instant::now() + SLOW_INTERVAL;
-        }
+
+        let all_is_well = status.is_serving() && !is_failing;
+        schedule.record_scrape(if all_is_well { SLOW_INTERVAL } else { FAST_INTERVAL });
     }
 }
 

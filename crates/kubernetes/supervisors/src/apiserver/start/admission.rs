@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::warm_up::{PARAMETERS, warm_up};
+use self::warm_up::{PARAMETERS, PolicyKind, warm_up};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -162,10 +162,10 @@ impl Observer {
     /// passed.
     async fn until_policies_work(&self) {
         let began = Instant::now();
-        let resources = [("validatingadmissionpolicies", false), ("mutatingadmissionpolicies", true)];
-        for (resource, mutates) in resources {
+        for kind in PolicyKind::ALL {
+            let resource = kind.resource();
             let warm_up_time = loop {
-                match self.warm_up_of(resource, mutates).await {
+                match self.fetch_warm_up(kind).await {
                     Ok(time) => break time,
                     Err(why) => tracing::debug!(resource, why, "cannot list the admission policies"),
                 }
@@ -175,9 +175,9 @@ impl Observer {
         }
     }
 
-    /// Lists the policies of one `resource`, and returns their warm-up time. `mutates` tells
-    /// whether they are mutating policies.
-    async fn warm_up_of(&self, resource: &str, mutates: bool) -> Result<Duration, String> {
+    /// Lists the policies of one `kind`, and returns their warm-up time.
+    async fn fetch_warm_up(&self, kind: PolicyKind) -> Result<Duration, String> {
+        let resource = kind.resource();
         let client = http_client(&self.front_proxy.authority, Some(&self.front_proxy), REQUEST_TIMEOUT)
             .map_err(|error| error_chain(&error))?;
         let failed = |error: reqwest::Error| error_chain(&error);
@@ -195,7 +195,7 @@ impl Observer {
             let body = beginning(response.error_for_status().map_err(failed)?).await.map_err(failed)?;
             // A body that is cut off or invalid becomes `null`, which gets the longest time.
             let table: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
-            return Ok(warm_up(&table, mutates));
+            return Ok(warm_up(&table, kind));
         }
 
         // The API server serves this resource in no version, so there are no such policies.

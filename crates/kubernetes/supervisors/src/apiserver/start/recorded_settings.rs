@@ -62,8 +62,8 @@ impl RecordedApiServer {
 
         // The scan continues where the last attempt stopped.
         let mut scan = Scan::new(&self.etcd.prefix);
-        let check = async |recorded| self.check_values(recorded, &mut scan).await;
-        self.check.until(check).await;
+        let attempt = async |recorded| self.correct_and_check(recorded, &mut scan).await;
+        self.check.until(attempt).await;
         self.is_accepted.set(true);
     }
 
@@ -75,8 +75,12 @@ impl RecordedApiServer {
     }
 
     /// Checks the values once: against the record, and against etcd's data where the record cannot
-    /// decide.
-    async fn check_values(&self, mut recorded: RecordedSettings, scan: &mut Scan) -> Result<(), NotAccepted> {
+    /// decide. First corrects a record that etcd's data contradicts.
+    async fn correct_and_check(
+        &self,
+        mut recorded: RecordedSettings,
+        scan: &mut Scan,
+    ) -> Result<(), NotAccepted> {
         let arguments = &self.context.child.extra_arguments;
         // An unreadable file is not checked, because kube-apiserver reports it itself.
         let file = flag_value(arguments, "authorization-config")
@@ -86,8 +90,9 @@ impl RecordedApiServer {
         // The record of an imported cluster is empty, and a rebuilt record only repeats the values.
         // In both cases, only etcd knows which Service subnet is in use.
         let is_unverified = recorded.api_server.as_ref().is_none_or(|settings| settings.unverified);
-        if is_unverified {
-            self.check_stored_service_subnet(&mut recorded).await?;
+        if is_unverified && let Some(in_etcd) = self.stored_service_subnet().await.map_err(unknown)? {
+            self.correct_record(&mut recorded, in_etcd).await?;
+            check_service_subnets(&[in_etcd], &self.own.service_subnets)?;
         }
         self.check_record(&recorded)?;
 
@@ -97,22 +102,18 @@ impl RecordedApiServer {
         }
     }
 
-    /// Compares the values with the Service subnet in etcd, and corrects a record that differs from
-    /// it.
-    async fn check_stored_service_subnet(&self, recorded: &mut RecordedSettings) -> Result<(), NotAccepted> {
-        let Some(in_etcd) = self.stored_service_subnet().await.map_err(unknown)? else { return Ok(()) };
+    /// Replaces an unverified Service subnet that differs from the one in etcd, both in the copy
+    /// `recorded` and in the stored record.
+    async fn correct_record(
+        &self,
+        recorded: &mut RecordedSettings,
+        in_etcd: IpNet,
+    ) -> Result<(), NotAccepted> {
+        let Some(corrected) = with_corrected_subnet(recorded, in_etcd) else { return Ok(()) };
+        *recorded = corrected;
 
-        let was_corrected = correct_service_subnet(recorded, in_etcd);
-        if was_corrected {
-            // `recorded` is only a copy, so the stored record needs the same correction.
-            let correct = |current: Option<RecordedSettings>| {
-                let mut current = current?;
-                correct_service_subnet(&mut current, in_etcd).then_some(current)
-            };
-            self.check.record.try_update(correct).await.map_err(unknown)?;
-        }
-
-        check_service_subnets(&[in_etcd], &self.own.service_subnets)?;
+        let correct = |stored: Option<RecordedSettings>| with_corrected_subnet(&stored?, in_etcd);
+        self.check.record.try_update(correct).await.map_err(unknown)?;
         Ok(())
     }
 
@@ -161,8 +162,12 @@ impl RecordedApiServer {
     async fn write(self: Rc<Self>) {
         let update = |stored: Option<RecordedSettings>| self.updated_record(&stored?);
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
-        // `try_update` itself reports a failure as a problem.
-        while !matches!(self.check.record.try_update(update).await, Ok(Update::Written | Update::Skipped)) {
+        loop {
+            // `try_update` itself reports a failure as a problem.
+            let result = self.check.record.try_update(update).await;
+            if matches!(result, Ok(Update::Written | Update::Skipped)) {
+                return;
+            }
             tokio::time::sleep(backoff.next_delay()).await;
         }
     }
@@ -180,15 +185,16 @@ impl RecordedApiServer {
     }
 }
 
-/// Replaces an unverified Service subnet that differs from the one in etcd. Returns whether it did.
-fn correct_service_subnet(recorded: &mut RecordedSettings, stored: IpNet) -> bool {
-    let Some(settings) = &mut recorded.api_server else { return false };
-    if !settings.unverified || settings.service_subnets.first() == Some(&stored) {
-        return false;
+/// Returns the record with the Service subnet that is in etcd, or `None` if it needs no correction.
+fn with_corrected_subnet(recorded: &RecordedSettings, in_etcd: IpNet) -> Option<RecordedSettings> {
+    let mut corrected = recorded.clone();
+    let settings = corrected.api_server.as_mut()?;
+    if !settings.unverified || settings.service_subnets.first() == Some(&in_etcd) {
+        return None;
     }
 
-    settings.service_subnets = vec![stored];
-    true
+    settings.service_subnets = vec![in_etcd];
+    Some(corrected)
 }
 
 /// Wraps an error that kept the check from reaching a result.

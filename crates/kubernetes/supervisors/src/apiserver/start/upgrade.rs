@@ -79,7 +79,7 @@ impl Upgrades {
 
     /// Reads the recorded version, and shows it in the status. Returns `None` if there is no
     /// record. The error is a status message.
-    async fn read_record(&self, max_wait: Duration) -> Result<Option<Release>, String> {
+    async fn read_and_show_record(&self, max_wait: Duration) -> Result<Option<Release>, String> {
         let Some(record) = &self.record else { return Ok(None) };
         match timeout(max_wait, record.read()).await {
             Ok(Ok(version)) => {
@@ -111,7 +111,8 @@ impl Upgrades {
     }
 
     /// Checks `own` against the value `kubernetesVersion`, the record and the serving API servers.
-    async fn check_version(&self, own: KubernetesVersion) -> CheckResult<()> {
+    /// Reports a rejection, and writes the note after a success.
+    async fn try_admit(&self, own: KubernetesVersion) -> CheckResult<()> {
         let declared = supervisor_flags::skew::declared_version(own, self.declared);
         if declared != supervisor_flags::skew::SkewCheck::Allowed {
             return report_skew(declared, &self.registry, &self.events);
@@ -119,7 +120,8 @@ impl Upgrades {
 
         let is_restart = self.was_allowed(own);
         let max_wait = if is_restart { RESTART_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
-        let (record, serving) = tokio::join!(self.read_record(max_wait), self.serving_versions(max_wait));
+        let (record, serving) =
+            tokio::join!(self.read_and_show_record(max_wait), self.serving_versions(max_wait));
         let record = match record {
             Ok(record) => record,
             Err(why) if is_restart => {
@@ -162,7 +164,7 @@ impl Upgrades {
         let mut candidate: Option<Candidate> = None;
         loop {
             tokio::time::sleep(RECORD_INTERVAL).await;
-            let Some((common, seen)) = self.common_version(own).await else {
+            let Some(Agreement { common, seen }) = self.find_agreement(own).await else {
                 candidate = None;
                 continue;
             };
@@ -183,10 +185,10 @@ impl Upgrades {
 
             let write = store.set_with(|stored| version_to_record(stored, own, &seen.versions));
             match timeout(WRITE_TIMEOUT, write).await {
-                Ok(Ok(true)) if is_final => {
+                Ok(Ok(is_recorded)) if is_recorded && is_final => {
                     // Read it back for the status, because another API server may have written a
                     // higher version.
-                    let _status = self.read_record(REQUEST_TIMEOUT).await;
+                    let _status = self.read_and_show_record(REQUEST_TIMEOUT).await;
                     tracing::info!(
                         version = %common,
                         record = store.origin(),
@@ -207,10 +209,9 @@ impl Upgrades {
         }
     }
 
-    /// Returns the version that could be recorded now, and the API servers that show it. Returns
-    /// `None` while this API server is unready, or another one does not respond or runs another
-    /// minor version.
-    async fn common_version(&self, own: KubernetesVersion) -> Option<(Release, ServerVersions)> {
+    /// Asks the API servers for their versions. Returns `None` while this API server is unready, or
+    /// another one does not respond or runs another minor version.
+    async fn find_agreement(&self, own: KubernetesVersion) -> Option<Agreement> {
         if !self.registry.document().ready {
             return None;
         }
@@ -225,8 +226,15 @@ impl Upgrades {
             tracing::debug!(why, "the version is not recorded yet");
             return None;
         }
-        Some((common, seen))
+        Some(Agreement { common, seen })
     }
+}
+
+/// The serving API servers, while they all run one minor version.
+struct Agreement {
+    /// The version that could be recorded.
+    common: Release,
+    seen: ServerVersions,
 }
 
 /// A version that is recorded once all API servers have served it for [`SETTLED_AFTER`].
@@ -250,7 +258,7 @@ impl Condition for Allowed<'_> {
     }
 
     async fn check(&mut self) -> CheckResult<()> {
-        self.upgrades.check_version(self.own).await
+        self.upgrades.try_admit(self.own).await
     }
 }
 
@@ -280,7 +288,7 @@ mod tests {
     }
 
     async fn reason_to_wait(upgrades: &Upgrades, version: &str) -> String {
-        match upgrades.check_version(version.parse().unwrap()).await {
+        match upgrades.try_admit(version.parse().unwrap()).await {
             CheckResult::NotYet(why) => why,
             CheckResult::Met(()) => panic!("{version} may start"),
         }
@@ -296,20 +304,20 @@ mod tests {
         let upgrades = Upgrades { declared: Some(release("1.37.2")), ..upgrades(&directory) };
         let why = reason_to_wait(&upgrades, "1.38.0").await;
         assert!(why.contains("kubernetesVersion is 1.37.2"), "{why}");
-        assert_eq!(upgrades.check_version("1.37.3".parse().unwrap()).await, CheckResult::Met(()));
+        assert_eq!(upgrades.try_admit("1.37.3".parse().unwrap()).await, CheckResult::Met(()));
     }
 
     #[tokio::test]
     async fn the_record_applies_as_soon_as_it_is_written() {
         let directory = tempfile::tempdir().unwrap();
         let upgrades = upgrades(&directory);
-        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
+        assert_eq!(upgrades.try_admit("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
 
         upgrades.record.as_ref().unwrap().raise(release("1.37.2")).await.unwrap();
         let why = reason_to_wait(&upgrades, "1.36.3").await;
         assert!(why.contains("have run 1.37.2"), "{why}");
 
-        assert_eq!(upgrades.check_version("1.37.0".parse().unwrap()).await, CheckResult::Met(()));
+        assert_eq!(upgrades.try_admit("1.37.0".parse().unwrap()).await, CheckResult::Met(()));
         let status = upgrades.registry.document().details;
         assert_eq!(status.get(RECORD_DETAIL).unwrap(), "all API servers have run 1.37.2");
     }
@@ -318,10 +326,10 @@ mod tests {
     async fn without_a_readable_record_only_a_previously_allowed_version_starts() {
         let directory = tempfile::tempdir().unwrap();
         let upgrades = upgrades(&directory);
-        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
+        assert_eq!(upgrades.try_admit("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
 
         write_private(&directory.path().join("record"), b"damaged").unwrap();
-        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
+        assert_eq!(upgrades.try_admit("1.36.3".parse().unwrap()).await, CheckResult::Met(()));
         let why = reason_to_wait(&upgrades, "1.37.2").await;
         assert!(why.contains("not a valid version record"), "{why}");
     }

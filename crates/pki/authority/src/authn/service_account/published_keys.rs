@@ -77,6 +77,19 @@ impl Published {
     fn covers(&self, token: &UnverifiedToken<'_>) -> bool {
         self.key(token).is_some() && self.issuers.accepts(&token.claims)
     }
+
+    fn state_for(&self, token: Option<&UnverifiedToken<'_>>) -> CacheState {
+        let covers_token = token.is_none_or(|token| self.covers(token));
+        CacheState { age: self.read_at.elapsed(), covers_token }
+    }
+}
+
+/// What decides whether a filled cache is good enough for one request.
+#[derive(Debug, Clone, Copy)]
+struct CacheState {
+    age: Duration,
+    /// Whether the cache has the token's key and issuer. Also true for a request without a token.
+    covers_token: bool,
 }
 
 /// The known issuers, and the requested key if it is published.
@@ -135,11 +148,8 @@ impl PublishedKeys {
         now: OffsetDateTime,
     ) -> Result<FoundKey, PublishedKeysError> {
         let mut known = self.known.lock().await;
-        let age_and_coverage = known.published.as_ref().map(|published| {
-            let covers_token = token.is_none_or(|token| published.covers(token));
-            (published.read_at.elapsed(), covers_token)
-        });
-        if must_refresh(age_and_coverage) {
+        let state = known.published.as_ref().map(|published| published.state_for(token));
+        if must_refresh(state) {
             self.refresh(&mut known, now).await?;
         }
 
@@ -147,7 +157,7 @@ impl PublishedKeys {
         let published = known.published.as_ref();
         Ok(FoundKey {
             issuers: published.map(|published| published.issuers.clone()).unwrap_or_default(),
-            key: published.and_then(|published| published.key(token?)),
+            key: published.zip(token).and_then(|(published, token)| published.key(token)),
         })
     }
 
@@ -209,10 +219,9 @@ impl PublishedKeys {
     }
 }
 
-/// Whether the cache must be refreshed. `known` holds the cache's age, and whether the cache has
-/// the token's key and issuer. It is `None` until a fetch has succeeded.
-fn must_refresh(known: Option<(Duration, bool)>) -> bool {
-    let Some((age, covers_token)) = known else { return true };
+/// Whether the cache must be refreshed. `state` is `None` until a fetch has succeeded.
+fn must_refresh(state: Option<CacheState>) -> bool {
+    let Some(CacheState { age, covers_token }) = state else { return true };
     let max_age = if covers_token { CACHE_TTL } else { UNKNOWN_KEY_TTL };
     age >= max_age
 }
@@ -237,10 +246,10 @@ mod tests {
     fn an_unknown_key_triggers_a_fetch_at_most_every_ten_seconds() {
         let seconds = Duration::from_secs;
         assert!(must_refresh(None));
-        assert!(!must_refresh(Some((seconds(9), false))));
-        assert!(must_refresh(Some((seconds(10), false))));
-        assert!(!must_refresh(Some((seconds(299), true))));
-        assert!(must_refresh(Some((seconds(300), true))));
+        assert!(!must_refresh(Some(CacheState { age: seconds(9), covers_token: false })));
+        assert!(must_refresh(Some(CacheState { age: seconds(10), covers_token: false })));
+        assert!(!must_refresh(Some(CacheState { age: seconds(299), covers_token: true })));
+        assert!(must_refresh(Some(CacheState { age: seconds(300), covers_token: true })));
     }
 
     fn token(issuer: &str, not_before: i64) -> UnverifiedToken<'static> {

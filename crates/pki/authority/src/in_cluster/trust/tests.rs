@@ -106,7 +106,7 @@ fn backend(release: &Rc<Release>, keys: &Rc<AuthorityKeys>) -> ClusterBackend {
     ClusterBackend {
         release: Rc::clone(release),
         contents: Rc::default(),
-        published: Rc::default(),
+        trust_due: Rc::default(),
         keys: Rc::clone(keys),
         backed_up: false,
     }

@@ -135,7 +135,7 @@ impl World {
         let Replica { timers, started, .. } = &mut self.replicas[replica];
         let now = Moment { monotonic: Duration::from_secs(self.seconds - *started), wall };
         let wait = WAIT_TIMES.at(self.stored.position.stage);
-        Position { elapsed: timers.elapsed(KEY_SET, &self.stored, wait, now), ..self.stored.position }
+        Position { elapsed: timers.observe(KEY_SET, &self.stored, wait, now), ..self.stored.position }
     }
 
     fn restart(&mut self, replica: usize) {

@@ -13,6 +13,12 @@ use time::OffsetDateTime;
 use super::inputs::FileInput;
 use super::switch::{Switch, keeps_all, only_in, shares_a_ca};
 
+/// The position of an input's main file among its paths and texts: the bundle, the certificate, the
+/// encryption keys, or the key that signs tokens.
+pub(super) const MAIN_FILE: usize = 0;
+/// The position of the private key, if the main file is a certificate.
+pub(super) const KEY_FILE: usize = 1;
+
 /// A file that does not replace a valid copy.
 #[derive(Debug, thiserror::Error)]
 #[error("{} {problem}", path.display())]
@@ -96,35 +102,34 @@ pub(super) fn accept(
     texts: &[String],
     current: &Current,
 ) -> Result<Vec<String>, Rejection> {
-    // Most problems are in the first file, which has the bundle, the certificate or the keys.
-    let reject = |problem: Problem| Rejection::new(input, 0, problem);
+    let blame_main_file = |problem: Problem| Rejection::new(input, MAIN_FILE, problem);
 
     match input.item {
-        Changed::Bundle(_) => bundle(&texts[0], current).map_err(reject),
+        Changed::Bundle(_) => accept_bundle(&texts[MAIN_FILE], current).map_err(blame_main_file),
         Changed::Certificate(profile) => {
             check_pair(input, texts, current.now)?;
-            certificate(profile, input, texts, current).map_err(reject)
+            accept_certificate(profile, input, texts, current).map_err(blame_main_file)
         }
         Changed::Keys(SharedKeySet::ClusterSigning) => {
             check_pair(input, texts, current.now)?;
-            cluster_signing(input, texts).map_err(reject)
+            accept_cluster_signing(input, texts).map_err(blame_main_file)
         }
-        Changed::Keys(SharedKeySet::Encryption) => encryption(texts, current).map_err(reject),
-        Changed::Keys(SharedKeySet::ServiceAccount) => service_account(input, texts, current),
+        Changed::Keys(SharedKeySet::Encryption) => accept_encryption(texts, current).map_err(blame_main_file),
+        Changed::Keys(SharedKeySet::ServiceAccount) => accept_service_account(input, texts, current),
     }
 }
 
 /// Checks a certificate and its key. A rejection names the one of the two files that has the defect.
 fn check_pair(input: &FileInput, texts: &[String], now: OffsetDateTime) -> Result<(), Rejection> {
-    match input.requirements.check(&texts[0], &texts[1], now) {
+    match input.requirements.check(&texts[MAIN_FILE], &texts[KEY_FILE], now) {
         Ok(()) => Ok(()),
-        Err(defect @ (Defect::Key | Defect::KeyMismatch)) => Err(Rejection::new(input, 1, defect)),
-        Err(defect) => Err(Rejection::new(input, 0, defect)),
+        Err(defect @ (Defect::Key | Defect::KeyMismatch)) => Err(Rejection::new(input, KEY_FILE, defect)),
+        Err(defect) => Err(Rejection::new(input, MAIN_FILE, defect)),
     }
 }
 
 /// Returns the bundle to use now: the CAs in `new`, and the old CAs that stay trusted.
-fn bundle(new: &str, current: &Current) -> Result<Vec<String>, Problem> {
+fn accept_bundle(new: &str, current: &Current) -> Result<Vec<String>, Problem> {
     check_well_formed(new)?;
 
     let mut cas = pem_blocks(new, "CERTIFICATE");
@@ -168,13 +173,13 @@ fn still_trusted(old: &str, new: &str, current: &Current) -> Result<Vec<String>,
 }
 
 /// Returns the certificate and key to use now.
-fn certificate(
+fn accept_certificate(
     profile: Profile,
     input: &FileInput,
     texts: &[String],
     current: &Current,
 ) -> Result<Vec<String>, Problem> {
-    let chain = texts[0].as_str();
+    let chain = texts[MAIN_FILE].as_str();
 
     // The supervisor's own clients use these certificates, and rustls requires X.509 v3. Only the child
     // uses the others, and Go accepts any version.
@@ -183,8 +188,9 @@ fn certificate(
     }
 
     // A trusted, unexpired certificate may be replaced only by another trusted one.
-    let unexpired = current.in_use.first().filter(|it| validity(it).is_ok_and(|(_, end)| current.now < end));
-    let old_ca = unexpired.and_then(|it| trust_anchor(it, &current.bundle, current.now));
+    let unexpired_copy =
+        current.in_use.first().filter(|it| validity(it).is_ok_and(|(_, end)| current.now < end));
+    let old_ca = unexpired_copy.and_then(|it| trust_anchor(it, &current.bundle, current.now));
     let new_ca = trust_anchor(chain, &current.bundle, current.now);
     if input.must_be_trusted || old_ca.is_some() {
         require(new_ca.is_some(), Problem::Untrusted)?;
@@ -208,18 +214,18 @@ fn certificate(
 }
 
 /// Returns the certificate and key with which kube-controller-manager signs.
-fn cluster_signing(input: &FileInput, texts: &[String]) -> Result<Vec<String>, Problem> {
-    check_cluster_ca(&texts[0], &input.accepted_changes)?;
+fn accept_cluster_signing(input: &FileInput, texts: &[String]) -> Result<Vec<String>, Problem> {
+    check_cluster_ca(&texts[MAIN_FILE], &input.accepted_changes)?;
 
     // kube-controller-manager rejects a chain.
-    let first = pem_blocks(&texts[0], "CERTIFICATE").into_iter().next().unwrap_or_default();
-    Ok(vec![first, texts[1].clone()])
+    let first = pem_blocks(&texts[MAIN_FILE], "CERTIFICATE").into_iter().next().unwrap_or_default();
+    Ok(vec![first, texts[KEY_FILE].clone()])
 }
 
 /// Returns the encryption keys to use now. The first key encrypts, so the old list and the new list must
 /// each have the other's first key. [`encryption_keys`] rejects an empty list.
-fn encryption(texts: &[String], current: &Current) -> Result<Vec<String>, Problem> {
-    let new = encryption_keys(texts[0].as_bytes())?;
+fn accept_encryption(texts: &[String], current: &Current) -> Result<Vec<String>, Problem> {
+    let new = encryption_keys(texts[MAIN_FILE].as_bytes())?;
     if let Some(Ok(old)) = current.in_use.first().map(|it| encryption_keys(it.as_bytes())) {
         require(new.contains(&old[0]) && old.contains(&new[0]), Problem::DropsEncryptionKey)?;
     }
@@ -228,9 +234,14 @@ fn encryption(texts: &[String], current: &Current) -> Result<Vec<String>, Proble
 
 /// Returns the public keys that verify tokens, and the key that signs them. `texts` has the signing key
 /// first, and then the files with other accepted keys.
-fn service_account(input: &FileInput, texts: &[String], current: &Current) -> Result<Vec<String>, Rejection> {
+fn accept_service_account(
+    input: &FileInput,
+    texts: &[String],
+    current: &Current,
+) -> Result<Vec<String>, Rejection> {
     // Only keys are copied, so a renewed certificate with the same key causes no restart.
-    let signing = token_public_key(&texts[0]).map_err(|defect| Rejection::new(input, 0, defect))?;
+    let signing =
+        token_public_key(&texts[MAIN_FILE]).map_err(|defect| Rejection::new(input, MAIN_FILE, defect))?;
     let mut keys = BTreeSet::from([signing]);
     for (index, text) in texts.iter().enumerate().skip(1) {
         keys.extend(public_keys(text).map_err(|defect| Rejection::new(input, index, defect))?);
@@ -239,9 +250,9 @@ fn service_account(input: &FileInput, texts: &[String], current: &Current) -> Re
     // The last copy is the signing key in use. The tokens that it has signed must stay valid.
     let previous = current.in_use.last().and_then(|key| token_public_key(key).ok());
     if previous.is_some_and(|key| !keys.contains(&key)) {
-        return Err(Rejection::new(input, 0, Problem::DropsTokenKey));
+        return Err(Rejection::new(input, MAIN_FILE, Problem::DropsTokenKey));
     }
-    Ok(vec![keys.into_iter().collect(), texts[0].clone()])
+    Ok(vec![keys.into_iter().collect(), texts[MAIN_FILE].clone()])
 }
 
 fn require(is_met: bool, problem: Problem) -> Result<(), Problem> {

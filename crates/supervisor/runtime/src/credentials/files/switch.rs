@@ -33,13 +33,11 @@ impl Switch {
         let dropped = only_in(old, new);
         let added = only_in(new, old);
         let has_own_overlap = shares_a_ca(old, new) && keeps_all(old, new, certificates, now);
-        if added.is_empty() || has_own_overlap {
+        if added.is_empty() || dropped.is_empty() || has_own_overlap {
             return None;
         }
 
-        let expiry = |pem: &String| validity(pem).ok().map(|(_, end)| end);
-        let last_ca_expiry = dropped.iter().filter_map(expiry).max()?;
-        let deadline = certificates.iter().filter_map(expiry).fold(last_ca_expiry, Ord::min);
+        let deadline = switch_deadline(&dropped, certificates)?;
         // Whole seconds are easier to read in messages.
         let now = now.replace_nanosecond(0).ok()?;
         // After the deadline, no time remains, and the switch ends at once.
@@ -77,6 +75,14 @@ impl Switch {
     pub(super) fn midpoint(&self) -> OffsetDateTime {
         self.start + self.length() / 2
     }
+}
+
+/// Returns when the last of the `dropped` CAs or the first of the `certificates` expires, whichever is
+/// earlier. Returns `None` if no dropped CA is readable.
+fn switch_deadline(dropped: &[String], certificates: &[String]) -> Option<OffsetDateTime> {
+    let expiry = |pem: &String| validity(pem).ok().map(|(_, end)| end);
+    let last_ca_expiry = dropped.iter().filter_map(expiry).max()?;
+    Some(certificates.iter().filter_map(expiry).fold(last_ca_expiry, Ord::min))
 }
 
 /// Returns the CAs of `bundle` whose keys are not in `other`.

@@ -49,7 +49,7 @@ fn offer(source: &mut FileSource, files: &[String; 3]) -> Vec<String> {
     for (name, text) in ["ca.crt", "tls.crt", "tls.key"].iter().zip(files) {
         write_public(&source.paths.runtime_directory().join(name), text.as_bytes()).unwrap();
     }
-    source.poll(false);
+    source.poll(NewContent::CopyAtOnce);
     source.inputs.iter().flat_map(|it| source.copies(it.input.item)).collect()
 }
 
@@ -64,7 +64,7 @@ fn become_ready(source: &FileSource) -> String {
 
 /// Moves the schedule into the past, because tokio cannot advance the wall clock.
 fn elapse(source: &FileSource, time: Duration) {
-    let mut switch = source.switch(Changed::Bundle(Authority::EtcdPeer)).unwrap();
+    let mut switch = source.stored_switch(Changed::Bundle(Authority::EtcdPeer)).unwrap();
     switch.start -= time;
     switch.end -= time;
     write_private(&source.switch_file(Authority::EtcdPeer), &serde_json::to_vec(&switch).unwrap()).unwrap();
@@ -89,7 +89,7 @@ async fn a_replaced_ca_is_trusted_for_one_overlap() {
 
         tokio::time::advance(OVERLAP / 4).await;
         source.registry.readiness(ProbeOutcome::Passed);
-        source.poll(false);
+        source.poll(NewContent::CopyAtOnce);
         assert!(source.restart_is_overdue.get());
 
         become_ready(&source);
@@ -104,7 +104,7 @@ async fn a_replaced_ca_is_trusted_for_one_overlap() {
         assert_eq!(offer(&mut source, &new), with_both(&new));
         elapse(&source, OVERLAP / 2);
         assert_eq!(offer(&mut source, &new), new, "a new container keeps the schedule");
-        source.poll(false);
+        source.poll(NewContent::CopyAtOnce);
         assert!(source.inputs.iter().all(|it| it.is_copied));
     }
 }
@@ -117,7 +117,7 @@ async fn a_rotation_in_three_steps_never_forces_a_restart() {
     for files in [&old, &with_both(&old), &with_both(&new), &new] {
         assert_eq!(&offer(&mut source, files), files);
         tokio::time::advance(OVERLAP).await;
-        source.poll(false);
+        source.poll(NewContent::CopyAtOnce);
         assert!(!source.restart_is_overdue.get());
         become_ready(&source);
     }

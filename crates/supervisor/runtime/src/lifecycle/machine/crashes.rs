@@ -25,7 +25,7 @@ impl Crashes {
 
     /// Records a crash and returns the backoff, or `None` after too many crashes. `lived` is how
     /// long the child ran, or `None` if the spawn failed.
-    pub(crate) fn count(
+    pub(crate) fn record(
         &mut self,
         now: Duration,
         lived: Option<Duration>,
@@ -75,7 +75,7 @@ mod tests {
             .iter()
             .map(|life| {
                 now += *life;
-                crashes.count(now, Some(*life), &timings)
+                crashes.record(now, Some(*life), &timings)
             })
             .collect()
     }

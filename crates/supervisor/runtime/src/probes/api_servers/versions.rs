@@ -48,11 +48,7 @@ impl ServingApiServers {
         front_proxy: &TlsFiles,
         timeout: Duration,
     ) -> Result<ServerVersions, VersionQueryError> {
-        let query = async |server: ApiServer, files: TlsFiles, timeout| {
-            let client = server.client(&files, timeout).ok()?;
-            version(privileged(client.get(format!("{}/version", server.url()))), &server).await
-        };
-        self.query_all(&[], |server| query(server, front_proxy.clone(), timeout)).await
+        self.query_all(&[], |server| query_privileged(server, front_proxy.clone(), timeout)).await
     }
 
     /// Queries the versions of the ready API servers. The others count as unresponsive.
@@ -68,7 +64,7 @@ impl ServingApiServers {
         files: &TlsFiles,
         timeout: Duration,
     ) -> Result<ServerVersions, VersionQueryError> {
-        let query = |server| version_if_ready(server, supervisors.clone(), files.clone(), timeout);
+        let query = |server| query_if_ready(server, supervisors.clone(), files.clone(), timeout);
         self.query_all(lost, query).await
     }
 
@@ -104,9 +100,16 @@ impl ServingApiServers {
 /// The version that one API server reported.
 type Queried = Result<Release, VersionQueryError>;
 
+/// Returns the server's version, or `None` if it does not respond.
+async fn query_privileged(server: ApiServer, front_proxy: TlsFiles, timeout: Duration) -> Option<Queried> {
+    let client = server.client(&front_proxy, timeout).ok()?;
+    let request = privileged(client.get(format!("{}/version", server.url())));
+    query_version(request, &server).await
+}
+
 /// Returns the version from the server's supervisor, or else from the server itself. Returns `None` if
 /// the server is not ready or does not respond.
-async fn version_if_ready(
+async fn query_if_ready(
     server: ApiServer,
     supervisors: ApiServerSupervisors,
     files: TlsFiles,
@@ -122,18 +125,18 @@ async fn version_if_ready(
 
     let client = server.client(&files, timeout).ok()?;
     let get = |path: &str| client.get(format!("{}{path}", server.url()));
-    succeed(get("/readyz")).await?;
-    version(get("/version"), &server).await
+    send_expecting_success(get("/readyz")).await?;
+    query_version(get("/version"), &server).await
 }
 
 /// Returns the response if it is a success.
-async fn succeed(request: RequestBuilder) -> Option<reqwest::Response> {
+async fn send_expecting_success(request: RequestBuilder) -> Option<reqwest::Response> {
     request.send().await.ok().filter(|response| response.status().is_success())
 }
 
 /// Sends a request for /version. Returns `None` unless the response is a version document.
-async fn version(request: RequestBuilder, server: &ApiServer) -> Option<Queried> {
-    let response = succeed(request).await?;
+async fn query_version(request: RequestBuilder, server: &ApiServer) -> Option<Queried> {
+    let response = send_expecting_success(request).await?;
     let body = crate::probes::body::beginning(response).await.ok()?;
     let document: VersionDocument = serde_json::from_str(&body).ok()?;
     let version = Release::served(&document.git_version, document.emulation_minor.as_deref());

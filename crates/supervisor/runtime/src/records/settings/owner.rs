@@ -66,6 +66,26 @@ struct ReleaseAccess {
     objects: ReleaseObjects,
 }
 
+impl ReleaseAccess {
+    /// Waits until an API server with the newest Pod template is ready.
+    async fn until_newest_api_server_is_ready(&self) {
+        let mut backoff = Backoff::growing(Duration::from_secs(1), Duration::from_secs(20), 1.2);
+        let servers = selector(&self.objects, &[Component::KubeApiserver]);
+        let mut newest = NewestTemplate::default();
+
+        loop {
+            // A failed list shows nothing about the Pods, so it is repeated like any other attempt.
+            if let Ok(pods) = list::<Pod>(&self.api, &servers).await {
+                newest.observe(&pods);
+                if newest.has_ready_pod(&pods) {
+                    return;
+                }
+            }
+            tokio::time::sleep(backoff.next_delay()).await;
+        }
+    }
+}
+
 impl SettingsOwner {
     /// Returns `None` without `state.settingsRecord`. Fails if the management cluster is needed and
     /// no client can be created.
@@ -93,12 +113,12 @@ impl SettingsOwner {
         self.node_hosts.subscribe()
     }
 
-    /// Waits until the record exists and accepts the values.
+    /// Creates the record of a release if it is missing, and waits until it accepts the values.
     pub async fn until_accepted(&self) {
         let Self { config, registry, .. } = self;
         let component = Component::CertificateAuthority;
         let progress = StatusProgress { registry, state: State::Waiting };
-        wait_for(&mut &*self, PACE, &progress).await;
+        wait_for(&mut RecordIsReadOrCreated(self), PACE, &progress).await;
 
         let events = PodEvents::disabled(component);
         let settings = SettingsCheck::stateless(self.record.clone(), registry.clone(), events);
@@ -127,42 +147,42 @@ impl SettingsOwner {
     /// In a release, it takes two writes. The second waits until an API server with the newest
     /// template is ready, which shows that the values work.
     async fn record_protections(&self) {
-        let mut backoff = Backoff::growing(Duration::from_secs(1), Duration::from_secs(20), 1.2);
-        if let Some(ReleaseAccess { api, objects }) = &self.release {
+        if let Some(release) = &self.release {
             self.write_protections(Values::Untried).await;
-            let servers = selector(objects, &[Component::KubeApiserver]);
-            let mut newest = NewestTemplate::default();
-            while !list::<Pod>(api, &servers).await.is_ok_and(|pods| newest.works(&pods)) {
-                tokio::time::sleep(backoff.next_delay()).await;
-            }
+            release.until_newest_api_server_is_ready().await;
         }
         self.write_protections(Values::HaveWorked).await;
     }
 
     /// Updates the protections in an existing record, and retries until that succeeds.
     async fn write_protections(&self, values: Values) {
-        let have_worked = values == Values::HaveWorked;
-        let Config { restore, import, .. } = &*self.config;
-        let may_await_restore = !have_worked && (restore.url.is_some() || import.secret_name.is_some());
-        // Returns the record to write, or `None` to skip the write.
-        let update = |stored: Option<RecordedSettings>| {
-            let stored = stored?;
-            // A restore fills only an empty record, so leave it empty until then.
-            if may_await_restore && stored == RecordedSettings::default() {
-                return None;
-            }
-
-            self.report_protections(&stored);
-            let mut updated = stored.clone();
-            updated.record_protections(&self.config, have_worked, OffsetDateTime::now_utc());
-            (updated != stored).then_some(updated)
-        };
-
+        let update = |stored: Option<RecordedSettings>| self.report_and_update_protections(&stored?, values);
         let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
         // The writer reports a failure as a problem.
         while let Err(_) | Ok(Update::Conflict) = self.record.try_update(update).await {
             tokio::time::sleep(backoff.next_delay()).await;
         }
+    }
+
+    /// Reports the protections that the values remove from `stored`. Returns the record to write, or
+    /// `None` to skip the write.
+    fn report_and_update_protections(
+        &self,
+        stored: &RecordedSettings,
+        values: Values,
+    ) -> Option<RecordedSettings> {
+        let have_worked = values == Values::HaveWorked;
+        let Config { restore, import, .. } = &*self.config;
+        let may_await_restore = !have_worked && (restore.url.is_some() || import.secret_name.is_some());
+        // A restore fills only an empty record, so leave it empty until then.
+        if may_await_restore && *stored == RecordedSettings::default() {
+            return None;
+        }
+
+        self.report_protections(stored);
+        let mut updated = stored.clone();
+        updated.record_protections(&self.config, have_worked, OffsetDateTime::now_utc());
+        (updated != *stored).then_some(updated)
     }
 
     fn publish_hosts(&self, recorded: &RecordedSettings) {
@@ -171,13 +191,16 @@ impl SettingsOwner {
         self.node_hosts.send_replace(hosts.collect());
     }
 
-    /// Reports a backup that has ended without consent. With consent, the backup leaves the record, so
-    /// that the entry in `acceptedChanges` is no longer needed.
-    async fn check_backup(&self, recorded: &RecordedSettings) {
+    /// Sets a problem if the values end the backup without consent, and clears it otherwise.
+    fn report_ended_backup(&self, recorded: &RecordedSettings) {
         let ended = recorded.check_backup(&self.config).err();
         let problem = ended.map(|it| Problem::new(Reason::BackupEnded, it.message, it.remedy));
         self.registry.problem("backupEnded", problem);
+    }
 
+    /// Removes the backup from the record if the operator has agreed to end it. The entry in
+    /// `acceptedChanges` is then no longer needed.
+    async fn remove_backup_with_consent(&self, recorded: &RecordedSettings) {
         let accepted = &self.config.accepted_changes;
         if recorded.without_backup(accepted).is_some() {
             // The writer reports a failure, and the next poll tries again.
@@ -200,25 +223,32 @@ impl SettingsOwner {
     async fn poll(&self) -> Infallible {
         loop {
             tokio::time::sleep(jitter(POLL_INTERVAL)).await;
-            if let Err(error) = self.read_or_create().await {
+            if let Err(error) = self.reconcile().await {
                 tracing::debug!(error, "cannot check the settings record");
             }
         }
     }
 
-    /// Reads the record and reports its problems. In a release, it creates a missing record from
-    /// the ready Pods. The error is a status message.
-    async fn read_or_create(&self) -> Result<(), String> {
-        if let Some(recorded) = self.record.read().await.map_err(|error| error_chain(&error))? {
+    /// Reads the record and acts on it. In a release, it creates a missing record. The error is a
+    /// status message.
+    async fn reconcile(&self) -> Result<(), String> {
+        let found = self.record.read().await.map_err(|error| error_chain(&error))?;
+        if let Some(recorded) = found {
             self.record.clear_problem();
             self.publish_hosts(&recorded);
-            self.check_backup(&recorded).await;
+            self.report_ended_backup(&recorded);
+            self.remove_backup_with_consent(&recorded).await;
             self.report_protections(&recorded);
             self.last_read.replace(recorded);
-            return Ok(());
+        } else if let Some(release) = &self.release {
+            self.create_from_ready_pods(release).await?;
         }
+        Ok(())
+    }
 
-        let Some(ReleaseAccess { api, objects }) = &self.release else { return Ok(()) };
+    /// Creates the record, unless another replica does so first. The error is a status message.
+    async fn create_from_ready_pods(&self, release: &ReleaseAccess) -> Result<(), String> {
+        let ReleaseAccess { api, objects } = release;
         let pods = match list::<Pod>(api, &selector(objects, &SOURCES)).await {
             Ok(pods) => pods,
             Err(error) => {
@@ -230,6 +260,9 @@ impl SettingsOwner {
         // The Pods' arguments do not have these parts, so they come from the deleted record.
         let RecordedSettings { protections, admin_kubeconfig, .. } = self.last_read.borrow().clone();
         let mut running = RecordedSettings { protections, admin_kubeconfig, ..running_settings(pods) };
+
+        // `running` has this part only if an API server is ready now. Without one, the values are
+        // untried, and `Self::record_protections` decides when they are recorded.
         let have_worked = running.api_server.is_some();
         if have_worked {
             running.record_protections(&self.config, have_worked, OffsetDateTime::now_utc());
@@ -244,15 +277,18 @@ impl SettingsOwner {
     }
 }
 
-impl Condition for &SettingsOwner {
+/// The condition that [`SettingsOwner::reconcile`] has succeeded. Each attempt may write the record.
+struct RecordIsReadOrCreated<'a>(&'a SettingsOwner);
+
+impl Condition for RecordIsReadOrCreated<'_> {
     type Output = ();
 
     fn awaits(&self) -> String {
-        self.record.origin()
+        self.0.record.origin()
     }
 
     async fn check(&mut self) -> CheckResult<()> {
-        self.read_or_create().await.map_or_else(CheckResult::NotYet, CheckResult::Met)
+        self.0.reconcile().await.map_or_else(CheckResult::NotYet, CheckResult::Met)
     }
 }
 
@@ -276,10 +312,14 @@ impl Template {
 struct NewestTemplate(Option<Template>);
 
 impl NewestTemplate {
-    /// Notes the newest template among `pods`, and returns whether a Pod with the newest template
-    /// ever seen is ready.
-    fn works(&mut self, pods: &[Pod]) -> bool {
-        self.0 = pods.iter().map(Template::of).chain(self.0.take()).max();
+    /// Notes the newest template among `pods`, unless an earlier call has seen a newer one.
+    fn observe(&mut self, pods: &[Pod]) {
+        let known = self.0.take();
+        self.0 = pods.iter().map(Template::of).chain(known).max();
+    }
+
+    /// Returns whether one of `pods` has this template and is ready.
+    fn has_ready_pod(&self, pods: &[Pod]) -> bool {
         let Some(newest) = &self.0 else { return false };
         pods.iter().any(|pod| pod.is_ready() && Template::of(pod).hash == newest.hash)
     }
@@ -351,9 +391,14 @@ mod tests {
     #[test]
     fn a_rollback_does_not_make_a_failed_template_work() {
         let (old, mut newest) = (|| api_server(1, "True", "old"), NewestTemplate::default());
-        assert!(!newest.works(&[old(), api_server(2, "False", "bad")]));
-        assert!(!newest.works(&[old()]));
-        assert!(newest.works(&[old(), api_server(3, "True", "corrected")]));
+        let mut works = |pods: &[Pod]| {
+            newest.observe(pods);
+            newest.has_ready_pod(pods)
+        };
+
+        assert!(!works(&[old(), api_server(2, "False", "bad")]));
+        assert!(!works(&[old()]));
+        assert!(works(&[old(), api_server(3, "True", "corrected")]));
     }
 
     #[test]

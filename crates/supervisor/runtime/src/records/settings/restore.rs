@@ -51,11 +51,11 @@ impl RecordedSettings {
         // Together, these components receive all settings.
         for component in [Component::KubeApiserver, Component::ClusterBootstrap] {
             for setting in Setting::of(component, config) {
-                review.check_setting(*setting, now);
+                review.note_setting(*setting, now);
             }
         }
-        review.check_addresses();
-        review.check_protections();
+        review.note_lost_addresses();
+        review.note_lost_protections();
         review.finish()
     }
 }
@@ -82,9 +82,9 @@ struct Correction {
 }
 
 impl Review {
-    /// Notes a difference in `setting` together with its remedy, unless `acceptedChanges` ignores
-    /// it.
-    fn check_setting(&mut self, setting: Setting, now: OffsetDateTime) {
+    /// Notes a difference in `setting` together with its remedy, or changes the record if
+    /// `acceptedChanges` ignores it.
+    fn note_setting(&mut self, setting: Setting, now: OffsetDateTime) {
         let arguments = match setting {
             Setting::CloudClusterName => &self.config.cloud_controller_manager.extra_args,
             _ => &self.config.api_server.extra_args,
@@ -137,14 +137,8 @@ impl Review {
             // The other etcd is not part of the backup, and its URLs are not recorded.
             Setting::OtherEtcd => return None,
             Setting::Issuers => {
-                let recorded = api_server?;
-                let mut issuers = vec![recorded.token_issuer.clone()];
-                for issuer in recorded.retiring_issuers.keys().chain(&given.service_account_issuers) {
-                    if !issuers.contains(issuer) {
-                        issuers.push(issuer.clone());
-                    }
-                }
-                given.service_account_issuers = issuers;
+                given.service_account_issuers =
+                    with_recorded_issuers(api_server?, &given.service_account_issuers);
                 Correction {
                     key: "apiServer.serviceAccountIssuers",
                     value: json!(given.service_account_issuers),
@@ -197,7 +191,7 @@ impl Review {
     /// Notes a difference for each address that nodes use and the values do not name. A running
     /// control plane would keep serving at such an address, but a new one has no Service or route
     /// for it.
-    fn check_addresses(&mut self) {
+    fn note_lost_addresses(&mut self) {
         let Some(nodes) = &mut self.record.nodes else { return };
         let given = &self.config.api_server;
         let offered = self.config.api_addresses();
@@ -225,23 +219,33 @@ impl Review {
     /// Notes a difference for each protection that the values reduce, because the restored data
     /// must not be served with fewer protections than it had. One entry of `acceptedChanges` covers
     /// all.
-    fn check_protections(&mut self) {
+    fn note_lost_protections(&mut self) {
         // The new control plane has no state yet that an uninstall could delete.
         self.record.protections.remove(KEEP_STATE);
         let mut given = protections::given(&self.config);
         // etcd-backup keeps the longer time, so this value need not delay the restore.
         given.remove(BACKUP_RETENTION);
 
-        let (keys, losses): (Vec<_>, Vec<_>) = given
-            .iter()
-            .filter_map(|(key, new)| Some((*key, self.record.lost_protection(key, *new)?)))
-            .unzip();
-        let times: Vec<_> = keys.iter().map(|key| self.record.protections[*key].since).collect();
+        let mut keys = Vec::new();
+        let mut losses = Vec::new();
+        let mut times = Vec::new();
+        for (key, new) in given {
+            if let Some(loss) = self.record.lost_protection(key, new) {
+                keys.push(key);
+                losses.push(loss);
+                times.push(self.record.protections[key].since);
+            }
+        }
+        if keys.is_empty() {
+            return;
+        }
+
+        // The ID covers when each protection was recorded, so an old entry cannot accept a later loss.
         let id = format!("protections-{:.8}", sha256_hex(json!([losses, times]).to_string().as_bytes()));
 
         if self.config.accepted_changes.allows(Loss::RecordedSetting, &id) {
             self.record.protections.retain(|key, _| !keys.contains(&key.as_str()));
-        } else if !keys.is_empty() {
+        } else {
             self.entries.push(Loss::RecordedSetting.entry(&id));
             self.remedies.push(format!("use the earlier settings of {}", keys.join(", ")));
             self.differences.extend(losses);
@@ -271,6 +275,17 @@ impl Review {
             ),
         })
     }
+}
+
+/// Returns the recorded issuer, then the retiring ones, then the `given` ones, each only once.
+fn with_recorded_issuers(recorded: &ApiServerSettings, given: &[String]) -> Vec<String> {
+    let mut issuers = vec![recorded.token_issuer.clone()];
+    for issuer in recorded.retiring_issuers.keys().chain(given) {
+        if !issuers.contains(issuer) {
+            issuers.push(issuer.clone());
+        }
+    }
+    issuers
 }
 
 /// Removes `address` from the record. The nodes that used it stay, with an unknown address.

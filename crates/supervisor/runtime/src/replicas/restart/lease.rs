@@ -101,7 +101,7 @@ pub(crate) struct LeaseLock {
     owners: Option<Owners>,
     /// Field manager, unique to this process, so that concurrent creations conflict.
     creator: String,
-    watched: Option<SeenVersion>,
+    last_seen: Option<SeenVersion>,
     release_failure: ReleaseFailure,
 }
 
@@ -135,27 +135,28 @@ impl LeaseLock {
             component,
             owners,
             creator,
-            watched: None,
+            last_seen: None,
             release_failure: Rc::default(),
         }
     }
 
-    /// Returns how long the Lease has had this resource version, by the local clock.
-    fn unchanged_for(&mut self, lease: Option<&Lease>) -> Duration {
+    /// Notes the Lease's resource version. Returns how long it has been the same, by the local clock.
+    fn observe_version(&mut self, lease: Option<&Lease>) -> Duration {
         let version = lease.and_then(|lease| lease.metadata.resource_version.clone());
-        match &self.watched {
-            Some(seen) if seen.version == version => seen.since.elapsed(),
-            _ => {
-                self.watched = Some(SeenVersion { version, since: Instant::now() });
-                Duration::ZERO
-            }
+        if let Some(seen) = &self.last_seen
+            && seen.version == version
+        {
+            return seen.since.elapsed();
         }
+
+        self.last_seen = Some(SeenVersion { version, since: Instant::now() });
+        Duration::ZERO
     }
 
     /// Tries once to acquire the Lease.
     async fn take(&mut self) -> Result<Attempt, ManagementError> {
         let found = find::<Lease>(&self.api, &self.name).await?;
-        let unchanged_for = self.unchanged_for(found.as_ref());
+        let unchanged_for = self.observe_version(found.as_ref());
         let now = MicroTime(Timestamp::now());
 
         match next_action(found.as_ref(), &self.identity, unchanged_for) {

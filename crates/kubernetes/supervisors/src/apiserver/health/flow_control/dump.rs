@@ -9,6 +9,16 @@ const MAX_NAME_CHARS: usize = 200;
 /// The requests that probes and Leases alone can account for in one level.
 const BACKGROUND_REQUESTS: u64 = 10;
 
+// The columns of `dump_priority_levels`, named after upstream's headers.
+const PRIORITY_LEVEL_NAME: usize = 0;
+const WAITING_REQUESTS: usize = 4;
+const EXECUTING_REQUESTS: usize = 5;
+const REJECTED_REQUESTS: usize = 7;
+
+// The columns of `dump_requests`.
+const FLOW_SCHEMA_NAME: usize = 1;
+const FLOW_DISTINGUISHER: usize = 4;
+
 /// The requests of one priority level.
 #[derive(Debug, Clone, Copy, Default)]
 struct Requests {
@@ -56,8 +66,12 @@ impl Levels {
 /// Returns the name and the requests of one level, or `None` for another row, such as the header.
 fn parse_level(row: &str) -> Option<(String, Requests)> {
     let count = |index| column(row, index)?.parse::<u64>().ok();
-    let requests = Requests { waiting: count(4)?, executing: count(5)?, rejected: count(7)? };
-    Some((column(row, 0)?.to_owned(), requests))
+    let requests = Requests {
+        waiting: count(WAITING_REQUESTS)?,
+        executing: count(EXECUTING_REQUESTS)?,
+        rejected: count(REJECTED_REQUESTS)?,
+    };
+    Some((column(row, PRIORITY_LEVEL_NAME)?.to_owned(), requests))
 }
 
 /// The source of a request.
@@ -70,7 +84,7 @@ struct Flow<'a> {
 
 /// Parses a row of `dump_requests`.
 fn parse_flow(row: &str) -> Option<Flow<'_>> {
-    Some(Flow { schema: column(row, 1)?, client: column(row, 4)? })
+    Some(Flow { schema: column(row, FLOW_SCHEMA_NAME)?, client: column(row, FLOW_DISTINGUISHER)? })
 }
 
 /// Describes the most frequent flow in `rows`, which are those of `level` in `dump_requests`.
@@ -85,10 +99,9 @@ pub(super) fn describe(level: &str, rows: &str) -> String {
         return priority_level;
     };
 
-    let schema_is_named_like_level = priority_level.ends_with(&quoted(schema));
     if client.is_empty() {
         format!("FlowSchema {} ({priority_level})", quoted(schema))
-    } else if schema_is_named_like_level {
+    } else if quoted(schema) == quoted(level) {
         format!("{} ({priority_level})", quoted(client))
     } else {
         format!("{} (FlowSchema {}, {priority_level})", quoted(client), quoted(schema))
