@@ -50,8 +50,8 @@ pub(crate) async fn rotate(paths: &StatePaths, name: &ClusterName, target: Rotat
     let rotation = rotations.into_iter().find(|rotation| rotation.key_set == target.key_set());
     let Some(rotation) = rotation else {
         bail!(
-            "the certificate authority does not report which {} is in use ({target}) because it is \
-             from another version; restart it with `{}`",
+            "the certificate authority does not report which {} is in use ({target}); try again if it has \
+             just started, or else restart it with `{}`",
             target.singular(),
             paths.command("up")
         );
