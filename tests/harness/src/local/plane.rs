@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use base_names::Component;
 use base_process::ChildExit;
 use serde_json::Value;
+use supervisor_runtime::config::Document;
 
 use super::{LocalPlane, START_TIMEOUT};
 use crate::change::set_flags;
@@ -44,8 +45,9 @@ impl Plane for LocalPlane {
     async fn roll_back(&self) -> Result<(), String> {
         let history = self.history.lock().unwrap().clone();
         let [.., earlier, current] = history.as_slice() else { panic!("no values were changed") };
-        // `up` merges values over the saved ones, and `null` resets a key.
-        let earlier_value = |key: &String| (key.clone(), earlier.get(key).cloned().unwrap_or(Value::Null));
+        // `up` merges values over the saved ones, so a key that was not set before must be reset.
+        let earlier_value =
+            |key: &String| (key.clone(), earlier.get(key).cloned().unwrap_or_else(|| reset_value(key)));
         self.restart_with(&current.keys().map(earlier_value).collect()).await?;
         self.history.lock().unwrap().pop();
         Ok(())
@@ -86,6 +88,14 @@ impl Plane for LocalPlane {
         self.print_logs();
         let (_, output, errors) = self.command(&["status"]).await;
         println!("--- pilothouse status\n{output}{errors}");
+    }
+}
+
+/// Returns the value with which `up` returns `key` to its default. As in Helm, `null` empties a list.
+fn reset_value(key: &str) -> Value {
+    match Document::defaults().unwrap().get(key) {
+        Some(Value::Array(default)) if !default.is_empty() => Value::Array(default.clone()),
+        _ => Value::Null,
     }
 }
 

@@ -12,6 +12,7 @@ crate::scenarios::plans::plan_tests! {
     fn restore_of_an_earlier_timeline;
     fn restores_fill_a_small_volume;
     fn revocation_while_asleep;
+    fn rollback_of_a_list_with_a_default;
     fn rollback_of_the_first_join_address;
     fn rotation_rewrites_watched_objects;
     fn service_subnet_changes;
