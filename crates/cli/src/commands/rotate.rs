@@ -73,8 +73,8 @@ impl Target {
         let next = next_number(current)?;
         let key = rotation.helm_key();
 
-        // The advice is not `helm upgrade --set`, which the next upgrade from the values file would
-        // undo.
+        // The advice names the values file, because the next upgrade from that file would undo a
+        // value from the command line.
         print_stderr(&format!(
             "Nothing has changed yet, because Helm owns this setting. Set the value below in your\n\
              values file. Apply that file with `helm upgrade` or your GitOps tool.\n\
