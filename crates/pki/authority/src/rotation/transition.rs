@@ -186,7 +186,7 @@ fn advance_encryption(
                 retired_at: None,
             });
         }
-        // The first key in the list encrypts, so move the new key from the end to the front.
+        // The first key in the list encrypts, so make the new key the first one.
         Stage::Used if list.len() >= 2 => list.rotate_right(1),
         Stage::Used => return Err(missing("the next key")),
         Stage::Rejoining | Stage::Retiring | Stage::Dropped => {}
