@@ -109,6 +109,8 @@ may() { kubectl auth can-i --as system:serviceaccount:platform:pilothouse "$@"; 
 list | has '^tenant +demo +1\.[0-9.]+ +Ready +0/0 +Off'
 for verb in get list watch; do test "$(may "$verb" secrets -n tenant)" = no; done
 
+# The last ConfigMap to keep appears 10 s after the API server is ready.
+kubectl -n tenant wait configmap/demo-version-record --for=create --timeout=2m
 apply --set paused=true
 pilothouse wait -n tenant --release demo --timeout 5m --request-timeout 30s
 list | has '^tenant +demo +- +Paused '
