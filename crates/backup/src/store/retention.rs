@@ -57,8 +57,8 @@ pub(crate) fn expired(timeline: &Timeline, cutoff: OffsetDateTime, keep_from: i6
     let checkpoints = timeline.checkpoints.iter().filter(|it| it.revision < start);
     paths.extend(checkpoints.map(Checkpoint::path));
 
-    // The remaining states use the bundle at `start` or a later one. The time counts too: the daily
-    // copy of a bundle has an old revision, but a bucket may still lock it as a young object.
+    // The remaining states use the bundle at `start` or a later one. A bundle must also be older than
+    // the cutoff: its daily copy has an old revision, but a bucket may still lock it as a young object.
     // Without a usable bundle at `start`, all bundles stay.
     let bundle_at_start = timeline.bundle_at(start);
     if let Some(needed) = bundle_at_start {

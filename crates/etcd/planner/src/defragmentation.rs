@@ -280,12 +280,14 @@ impl Defragmenter {
 
     /// Returns the action to take now. `now` is the time on any monotonic clock.
     pub fn plan(&mut self, view: &SpaceView, now: Duration) -> DefragmentationPlan {
+        // Forget the runs of members that were removed.
         self.last.retain(|id, _| view.members.iter().any(|member| member.id == *id));
 
+        // A member does not serve during its run, so only one runs at a time.
         if let Some(run) = self.running {
             let member = view.members.iter().find(|member| member.id == run.member);
             let name = member.map_or_else(|| run.member.to_string(), |member| member.name.clone());
-            return self.restart_wait(Some(format!("{name} is being defragmented")));
+            return self.reset_stable_period(Some(format!("{name} is being defragmented")));
         }
 
         if !view.writes_stopped {
@@ -299,6 +301,8 @@ impl Defragmenter {
 
         let candidates = self.candidates(view);
         let plan = self.plan_next(view, &candidates, now);
+
+        // If data fills the quota, the status says that first.
         match (quota_full_status(&candidates), &plan.status) {
             (Some(full), Some(status)) => {
                 DefragmentationPlan { status: Some(format!("{full}; {status}")), action: plan.action }
@@ -330,16 +334,17 @@ impl Defragmenter {
                 Some(next) => format!("next: {}, waiting for {waiting_for}", next.member.name),
                 None => format!("waiting for {waiting_for}"),
             };
-            return self.restart_wait(Some(status));
+            return self.reset_stable_period(Some(status));
         }
 
-        // Nothing blocks, so every serving voter has reported its size, and none is nearly full.
+        // Nothing blocks, so every serving voter has reported its size. Without a candidate, none of them
+        // is nearly full.
         if view.writes_stopped && candidates.is_empty() {
             self.tried.clear();
             return DefragmentationPlan { status: None, action: DefragmentationAction::Disarm };
         }
 
-        let Some(next) = next else { return self.restart_wait(why_none_is_next(candidates, &due)) };
+        let Some(next) = next else { return self.reset_stable_period(why_none_is_next(candidates, &due)) };
 
         let period = self.required_stable_period(view);
         let status = Some(next_status(view, next.member, period));
@@ -462,7 +467,7 @@ impl Defragmenter {
     }
 
     /// Returns a plan without an action, and restarts the stable period.
-    fn restart_wait(&mut self, status: Option<String>) -> DefragmentationPlan {
+    fn reset_stable_period(&mut self, status: Option<String>) -> DefragmentationPlan {
         self.stable = None;
         DefragmentationPlan { status, action: DefragmentationAction::Nothing }
     }
