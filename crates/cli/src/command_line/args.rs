@@ -61,7 +61,7 @@ pub(crate) enum Action {
     /// --components. Without --detach, the control plane runs until you press Ctrl-C.
     ///
     /// The settings are the values of the Helm chart. All values are saved, and those of a later start
-    /// are merged over them. `--set KEY=null` resets a key, and --dry-run prints the saved values.
+    /// are merged over them. `--set KEY=null` resets a key or empties a list. --dry-run prints the values.
     Up(Box<UpArguments>),
     /// Print shell commands that set KUBECONFIG and PATH
     ///
