@@ -263,6 +263,21 @@ impl LocalPlane {
         .await;
     }
 
+    /// Whether `pilothouse up` has printed that the control plane is ready. It does so shortly after
+    /// the status shows all instances ready.
+    #[must_use]
+    pub fn is_announced(&self) -> bool {
+        self.output().contains("is ready at https://")
+    }
+
+    /// Waits until [`Self::is_announced`]. Panics with the output of `pilothouse up` on timeout.
+    pub async fn until_announced(&self, timeout: Duration) {
+        eventually("`up` announces the control plane", timeout, async || {
+            if self.is_announced() { Ok(()) } else { Err(Unescaped(self.output())) }
+        })
+        .await;
+    }
+
     /// Waits until the instances satisfy `wanted`.
     pub async fn until(
         &self,

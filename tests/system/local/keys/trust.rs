@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{Instance, LocalPlane, RowState, binary, eventually};
+use test_harness::{Instance, LocalPlane, RowState, binary};
 use test_load::{Disruption, Settings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -17,11 +17,7 @@ async fn a_new_bundle_restarts_one_replica_at_a_time() {
     }
     let plane = LocalPlane::ready(&[&format!("--supervisors={}", binaries.path().display())]).await;
     // Until `up` has seen all instances ready, a supervisor that cannot start stops the control plane.
-    eventually("`up` announces the control plane", Duration::from_secs(30), async || {
-        let output = plane.output();
-        if output.contains("is ready at https://") { Ok(()) } else { Err(output) }
-    })
-    .await;
+    plane.until_announced(Duration::from_secs(30)).await;
 
     let before = plane.instances().await.unwrap();
     let run = Disruption::start(Settings::light(plane.kubeconfig())).await.expect("the load starts");

@@ -6,9 +6,7 @@ use std::time::Duration;
 use base_names::files;
 use base_process::ChildExit;
 use nix::sys::signal::Signal;
-use test_harness::{
-    Instance, LocalPlane, SMALLEST, assert_no_processes_left, eventually, rounds, send_signal,
-};
+use test_harness::{Instance, LocalPlane, SMALLEST, assert_no_processes_left, rounds, send_signal};
 use tokio::time::Instant;
 
 /// From SIGTERM until the last process exits. Most of it is kube-apiserver's graceful shutdown.
@@ -62,7 +60,7 @@ async fn interrupt_starts(arguments: &[&str], stops: u32, random: &mut u64) {
         assert!(took < STOP_TIMEOUT, "the stop after {after:?} took {took:?}: {}", plane.output());
         let killed = kills(&plane);
         assert!(killed.is_empty(), "the stop after {after:?} took {took:?} and SIGKILL: {killed:#?}");
-        if plane.output().contains(READY) {
+        if plane.is_announced() {
             // Startup had already finished. Aim the remaining stops at this shorter duration.
             start = start.min(after);
             too_late += 1;
@@ -88,14 +86,10 @@ async fn restart_from_partial_state(plane: &mut LocalPlane, after: Duration) {
     assert!(trusted.is_none_or(|trusted| trusted == std::fs::read(&bundle).unwrap()), "the CA changed");
 }
 
-/// Part of the line that `pilothouse up` prints when everything is ready.
-const READY: &str = "is ready at https://";
-
 async fn time_a_start(arguments: &[&str]) -> Duration {
     let began = Instant::now();
     let mut plane = LocalPlane::starting(arguments);
-    let announced = async || if plane.output().contains(READY) { Ok(()) } else { Err(plane.output()) };
-    eventually("a start", Duration::from_secs(120), announced).await;
+    plane.until_announced(Duration::from_secs(120)).await;
     let took = began.elapsed();
     plane.stop().await;
     took
