@@ -265,6 +265,8 @@ impl LocalPlane {
 
     /// Whether `pilothouse up` has printed that the control plane is ready. It does so shortly after
     /// the status shows all instances ready.
+    ///
+    /// The output includes earlier starts, so this stays true after a restart.
     #[must_use]
     pub fn is_announced(&self) -> bool {
         self.output().contains("is ready at https://")
