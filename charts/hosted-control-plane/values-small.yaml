@@ -1,7 +1,5 @@
 # One replica of each component, for development. etcd needs a storage class.
-#
-# To keep the data after an uninstall, set `keepStateOnUninstall: true`.
-keepStateOnUninstall: false
+
 # No other replica can take the traffic of an unready Pod, so frequent probes would only cost CPU.
 lowPower: true
 readinessProbePeriodSeconds: 5

@@ -10,8 +10,6 @@ etcd:
   version: 3.7.5
   ## Choose fast disks: a later change takes manual steps. Empty means the default StorageClass.
   storage: {className: "", size: 10Gi}
-  ## In a cloud, keep a member's volume while its zone has no node.
-  # lostVolumeTimeout: 0s
 
 network:
   ## Cannot be changed later.

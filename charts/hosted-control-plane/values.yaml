@@ -235,11 +235,11 @@ etcd:
   # -- Update a single member only after a Job has started an empty etcd with the new settings. The Job
   # needs room for a second etcd Pod for some seconds.
   preflight: true
-  # -- Time that a member's Pod waits for its volume after the volume's Node was deleted. If the other
-  # members have a quorum, the leader then deletes the claim, and the member joins again with a new
-  # volume. `0s` never deletes a claim: use it for a cloud's zonal volumes. `spreadOverZones: DoNotSchedule`
-  # also keeps the claim.
-  lostVolumeTimeout: 5m
+  # -- Time after which a member gets a new volume if no node can reach its old one. The leader deletes
+  # the claim, provided that the other members have a quorum. `0s` never deletes a claim. Set a time such
+  # as `5m` only for local disks: a zonal volume looks the same while its zone has no node.
+  # `spreadOverZones: DoNotSchedule` always keeps the claim.
+  lostVolumeTimeout: 0s
   # Override when the supervisor restarts its child or exits. The defaults depend on the component.
   supervision:
     # -- Time that the liveness probe may keep failing before the child is restarted.

@@ -25,12 +25,17 @@ tests:
     set: {certificateAuthority.evictUnreachablePods: false}
     asserts:
       - notContains: {path: rules, any: true, content: {resources: [pods/eviction]}}
-  - it: allows no deletion of claims if it is turned off
+  - it: allows no deletion of claims by default
     template: etcd/rbac.yaml
     documentSelector: {path: kind, value: Role}
-    set: {etcd.lostVolumeTimeout: 0s}
     asserts:
       - equal: {path: 'rules[?(@.resources[0] == "persistentvolumeclaims")].verbs', value: [get]}
+  - it: allows the deletion of claims if lost volumes are replaced
+    template: etcd/rbac.yaml
+    documentSelector: {path: kind, value: Role}
+    set: {etcd.lostVolumeTimeout: 5m}
+    asserts:
+      - equal: {path: 'rules[?(@.resources[0] == "persistentvolumeclaims")].verbs', value: [get, delete]}
   - it: gives kubelets time to leave a dead API server
     template: controller-manager/deployment.yaml
     set: {apiServer.replicas: 2}

@@ -37,7 +37,7 @@ tests:
     asserts:
       - matchRegexRaw: {pattern: "The backup in s3://backups/demo remains"}
   - it: says that an uninstall deletes the data if state is not kept
-    values: [../values-small.yaml]
+    set: {keepStateOnUninstall: false}
     asserts:
       - matchRegexRaw: {pattern: "deletes all data, CAs and keys"}
   - it: warns if etcd's memory is less than four times its quota

@@ -250,8 +250,8 @@ fn roles_grant_exactly_the_permissions_that_the_binaries_use() -> Result<()> {
 /// The certificate-authority needs all its permissions. The other components may have a subset.
 #[test]
 fn example_chart_grants_matching_permissions() -> Result<()> {
-    // The example neither evicts Pods from dead nodes nor replaces their volumes.
-    let chart = Rendered::of(CHART, &[], &["podDisruptionBudgets=false", r#"etcd.lostVolumeTimeout="0s""#])?;
+    // The example evicts no Pods from dead nodes.
+    let chart = Rendered::of(CHART, &[], &["podDisruptionBudgets=false"])?;
     let example = Rendered::of(EXAMPLE, &[], &[])?;
     let without_names = |rendered: &Rendered, component: Component| -> Result<BTreeSet<_>> {
         let permissions = permissions(rendered, component)?;

@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use serde_json::json;
-use test_harness::chart::{ChartCopies, Rendered};
+use test_harness::chart::{ChartCopies, Rendered, read_chart_file};
+use test_harness::repository_root;
 
 use crate::chart::{CHART, EVERYTHING};
 use crate::hosted::shell::guide_blocks;
@@ -18,12 +19,21 @@ fn the_values_in_the_platform_guide_render() -> Result<()> {
 }
 
 #[test]
-fn the_values_for_clouds_never_delete_a_claim() {
-    let blocks = guide_blocks::<10>("prepare-a-platform.md", "yaml");
-    for class in ["gp3", "premium-rwo", "managed-csi-premium"] {
-        let block = blocks.iter().find(|block| block.contains(class)).unwrap();
-        assert!(block.contains("lostVolumeTimeout: 0s"), "{block}");
+fn no_values_file_of_the_chart_lets_a_process_delete_state() -> Result<()> {
+    let mut checked = 0;
+    for entry in std::fs::read_dir(repository_root().join(CHART))? {
+        let file = entry?.file_name().to_string_lossy().into_owned();
+        if !file.starts_with("values") || !file.ends_with(".yaml") {
+            continue;
+        }
+
+        let values = read_chart_file(CHART, &file)?;
+        assert_ne!(values["keepStateOnUninstall"], false, "{file}");
+        assert!(values["etcd"]["lostVolumeTimeout"].as_str().is_none_or(|it| it == "0s"), "{file}");
+        checked += 1;
     }
+    assert!(checked >= 6, "{checked}");
+    Ok(())
 }
 
 #[test]

@@ -23,7 +23,7 @@ async fn the_status_names_memory_evictions_quotas_and_an_incomplete_backup() {
         (scratch_volume("backup", "1Gi"), scratch_volume("scheduler", "1Mi"));
     let values = [
         &*Release::values_file("values-small.yaml"),
-        "--set=konnectivity.enabled=false,keepStateOnUninstall=true",
+        "--set=konnectivity.enabled=false",
         &backup,
         &backup_volume,
         &scheduler_volume,

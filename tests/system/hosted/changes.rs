@@ -25,12 +25,13 @@ async fn forgotten_values_and_rollbacks_lose_nothing_silently() {
 async fn kept_state_becomes_deletable_only_with_consent() {
     /// Seven Secrets with keys, three records and one claim.
     const STATE: usize = 11;
+    const DELETE: &str = "--set=keepStateOnUninstall=false";
     const KEEP: &str = "--set=keepStateOnUninstall=true";
     let nodes = TestNodes::shared(1).await;
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
     let small = Release::values_file("values-small.yaml");
-    let release = Release::new(&tenant, &helm, "demo", &[&small]);
+    let release = Release::new(&tenant, &helm, "demo", &[&small, DELETE]);
     // Waits for the number of objects that hold state, and of those that an uninstall would delete.
     let until_state = async |all: usize, owned: usize| {
         let columns = "--output=custom-columns=:metadata.name,:metadata.ownerReferences[*].name";
@@ -60,7 +61,7 @@ async fn kept_state_becomes_deletable_only_with_consent() {
     release.until_ready(0, WORKER_TIMEOUT).await;
     until_state(STATE, 0).await;
 
-    let careless = Release::new(&tenant, &helm, "demo", &[&small, "--rollback-on-failure"]);
+    let careless = Release::new(&tenant, &helm, "demo", &[&small, DELETE, "--rollback-on-failure"]);
     let rejection = careless.install_rejected().await;
     let [entry] = offered_consent(&rejection)[..] else { panic!("{rejection}") };
     until_state(STATE, 0).await;

@@ -96,7 +96,6 @@ async fn install(
         },
     }});
     // A pause requires it.
-    spec["values"]["keepStateOnUninstall"] = json!(true);
 
     objects.push(json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "store", "namespace": "tenant"},

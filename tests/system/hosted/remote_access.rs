@@ -139,7 +139,7 @@ async fn the_cluster_role_lists_running_paused_and_uninstalled_releases_from_a_p
     let [_start, _preview, _list, list_all, _remove] = guide_blocks(GUIDE, "sh");
     let commands = format!(
         r#"apply() {{
-          helm -n tenant upgrade --install demo {} {} --set konnectivity.enabled=false,keepStateOnUninstall=true "$@"
+          helm -n tenant upgrade --install demo {} {} --set konnectivity.enabled=false "$@"
         }}
         apply
         pilothouse wait -n tenant --release demo --timeout 5m --request-timeout 30s

@@ -47,7 +47,7 @@
   {{- $defaults := dict
         "defragmentation" (dict "enabled" true "minFreeBytes" "100Mi" "minFreePercent" 50 "settleTime" "30s")
         "updateSettleTime" "8s"
-        "lostVolumeTimeout" "5m"
+        "lostVolumeTimeout" "0s"
         "terminationGracePeriodSeconds" 120 }}
   {{- range $key, $default := $defaults }}
     {{- $differsFromDefault := ne (toJson (get $etcd $key)) (toJson $default) }}

@@ -63,7 +63,7 @@ async fn a_deleted_claim_is_reported_and_keeps_its_pod_until_the_data_is_copied(
     let small = Release::values_file("values-small.yaml");
     let values = [
         small.as_str(),
-        "--set=keepStateOnUninstall=true,etcd.preflight=false,etcd.pod.spreadOverNodes=None",
+        "--set=etcd.preflight=false,etcd.pod.spreadOverNodes=None",
     ];
     let test = with_release_on(TestNodes::shared(1).await, &values, PODS, async |plane, tenant| {
         let release = plane.release;

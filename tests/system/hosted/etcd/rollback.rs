@@ -61,7 +61,7 @@ async fn the_only_member_stays_until_its_replacement_can_start() {
 async fn going_back_repairs_three_members_that_a_resume_has_stranded() {
     let values = [
         &*Release::values_file("values-small.yaml"),
-        "--set=etcd.replicas=3,etcd.pod.spreadOverNodes=None,podDisruptionBudgets=true,keepStateOnUninstall=true",
+        "--set=etcd.replicas=3,etcd.pod.spreadOverNodes=None,podDisruptionBudgets=true",
     ];
     Box::pin(with_release_on(TestNodes::shared(1).await, &values, PODS + 2, async |plane, _| {
         create_secrets(plane.hosted).await;

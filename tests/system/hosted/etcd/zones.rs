@@ -16,13 +16,13 @@ const QUIET_PERIOD: Duration = Duration::from_secs(35);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 3 minutes"]
 async fn a_claim_stays_if_zones_are_required() {
-    Box::pin(lose_a_zone("--set=pods.spreadOverZones=DoNotSchedule,etcd.lostVolumeTimeout=1s")).await;
+    Box::pin(lose_a_zone("--set=etcd.replicas=3,pods.spreadOverZones=DoNotSchedule,etcd.lostVolumeTimeout=1s")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 3 minutes"]
-async fn a_claim_stays_with_the_timeout_for_clouds() {
-    Box::pin(lose_a_zone("--set=etcd.lostVolumeTimeout=0s")).await;
+async fn a_claim_stays_by_default() {
+    Box::pin(lose_a_zone("--set=etcd.replicas=3")).await;
 }
 
 /// Each node is a zone. The scheduler's message is the same for a local and for a zonal volume.
@@ -34,7 +34,7 @@ async fn lose_a_zone(setting: &str) {
     }
 
     let small = Release::values_file("values-small.yaml");
-    let values = [small.as_str(), "--set=etcd.replicas=3", setting];
+    let values = [small.as_str(), setting];
     let test = with_release_on(nodes, &values, 9, async |plane, tenant| {
         let before = claims(tenant).await;
         let member = pod_on(plane, Etcd, 2).await;

@@ -72,7 +72,6 @@ impl<'a> Platform<'a> {
 
         let small = std::fs::read_to_string(chart().join("values-small.yaml")).unwrap();
         let mut small = Document::parse(&small, "values-small.yaml").unwrap();
-        small.remove("keepStateOnUninstall");
         // There is no load balancer, and the tenants' host names do not resolve.
         small.set("apiServer.endpointAddresses", json!(["192.0.2.1"]));
         platform.edit("values.yaml", json!({"values": small}));
