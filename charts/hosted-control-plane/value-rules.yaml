@@ -229,8 +229,7 @@ apiServer.service.annotations:
   schema: {open: string}
 apiServer.service.loadBalancerClass: {change: conditional}
 apiServer.service.loadBalancerSourceRanges:
-  change: conditional
-  needsConsent: true
+  change: safe
   schema: {items: {is: cidr}}
 apiServer.service.nodePort:
   change: conditional
@@ -447,8 +446,7 @@ konnectivity.service.annotations:
   schema: {open: string}
 konnectivity.service.loadBalancerClass: {change: conditional}
 konnectivity.service.loadBalancerSourceRanges:
-  change: conditional
-  needsConsent: true
+  change: safe
   schema: {items: {is: cidr}}
 konnectivity.resources:
   change: safe

@@ -23,7 +23,7 @@ apiServer:
   ## No cloud has been tested.
   # service:
     # type: LoadBalancer
-    ## The networks of your nodes and users. All others are blocked.
+    ## Required: the networks of your nodes and users. All others are blocked.
     # loadBalancerSourceRanges: [10.0.0.0/8]
     # annotations:
       ## EKS with the AWS Load Balancer Controller. A public scheme is "internet-facing".

@@ -305,8 +305,8 @@ apiServer:
     # -- Load balancer class. Requires type LoadBalancer.
     # Changing it: Kubernetes rejects a change while the Service has a load balancer.
     loadBalancerClass: ""
-    # -- Client CIDRs that the load balancer allows. Requires type LoadBalancer.
-    # Changing it: Removing all entries needs consent.
+    # -- Client CIDRs that the load balancer allows. Required for type LoadBalancer. `[0.0.0.0/0]` allows
+    # all IPv4 clients, and `::/0` all IPv6 clients.
     loadBalancerSourceRanges: []
     # -- Node port of the Service. Required for type NodePort. For type LoadBalancer, 0 lets
     # Kubernetes choose a port.
@@ -579,8 +579,8 @@ konnectivity:
     # -- Load balancer class. Defaults to that of the API servers.
     # Changing it: Kubernetes rejects a change while the Service has a load balancer.
     loadBalancerClass: ""
-    # -- Client CIDRs that the load balancer allows. Defaults to those of the API servers.
-    # Changing it: Removing all entries needs consent.
+    # -- Client CIDRs that the load balancer allows. Defaults to those of the API's load balancer, and is
+    # required if there is none.
     loadBalancerSourceRanges: []
   # -- Resources of the konnectivity container. GOMEMLIMIT is set to 90% of the
   # memory limit.

@@ -1,5 +1,6 @@
-# Keeps Argo CD and `helm rollback` from removing a control plane's load balancer, or all of its source
-# ranges or annotations, without consent. docs/design/settings.md#endpoint-policy explains the rules.
+# Keeps Argo CD and `helm rollback` from removing a control plane's load balancer, or all of its
+# annotations, without consent. Both can change its address.
+# docs/design/settings.md#endpoint-policy explains the rules.
 # Apply this file as an administrator of the management cluster.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -23,20 +24,15 @@ spec:
       expression: object.metadata.?annotations.orValue({})
     - name: losesLoadBalancer
       expression: oldObject.spec.type == 'LoadBalancer' && object.spec.type != 'LoadBalancer'
-    - name: losesRanges
-      expression: >-
-        size(oldObject.spec.?loadBalancerSourceRanges.orValue([])) > 0
-        && size(object.spec.?loadBalancerSourceRanges.orValue([])) == 0
     - name: protected
       expression: oldObject.metadata.?annotations[?'pilothouse.io/protects'].orValue('')
     - name: losesProtected
       expression: >-
         variables.protected != ''
         && variables.protected != variables.annotations[?'pilothouse.io/protects'].orValue('')
-    - name: losses
+    - name: loss
       expression: >-
-        variables.losesLoadBalancer ? ['load-balancer']
-        : (variables.losesRanges ? ['source-ranges'] : []) + (variables.losesProtected ? [variables.protected] : [])
+        variables.losesLoadBalancer ? 'load-balancer' : variables.losesProtected ? variables.protected : ''
     # Changes whenever Helm or Argo CD changes the Service, so that a consent is valid only once.
     # Controllers that write only the status, finalizers or annotations do not change it.
     - name: state
@@ -48,18 +44,18 @@ spec:
             .map(manager, manager.time)
         ).map(time, int(timestamp(time))).max())
     - name: entry
-      expression: "'remove-access/' + variables.losses.join('-and-') + '-' + variables.state"
+      expression: "'remove-access/' + variables.loss + '-' + variables.state"
     - name: isAccepted
       expression: >-
         variables.annotations[?'pilothouse.io/accepted-changes'].orValue('').contains('"' + variables.entry + '"')
     - name: isCheckedByHelm
       expression: variables.annotations[?'pilothouse.io/checked-against'].orValue('') == variables.state
   validations:
-    - expression: size(variables.losses) == 0 || variables.isCheckedByHelm || variables.isAccepted
+    - expression: variables.loss == '' || variables.isCheckedByHelm || variables.isAccepted
       # After the default reason Invalid, `kubectl apply --force` would delete the Service and create it again.
       reason: Forbidden
       messageExpression: >-
-        'The endpoint would lose its ' + variables.losses.join(' and ').replace('-', ' ') + '. '
+        'The endpoint would lose its ' + variables.loss.replace('-', ' ') + '. '
         + 'With Argo CD, revert the change, or accept the loss: add ' + variables.entry + ' to acceptedChanges. '
         + 'A rollback has already changed other objects, so run helm upgrade now with the values from before '
         + 'the rollback. If Helm asks for consent, give it. Then make the change with a second upgrade.'

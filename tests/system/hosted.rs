@@ -48,3 +48,7 @@ mod test_nodes;
 mod upgrade;
 mod user_access;
 mod workers;
+
+/// Helm's argument for a load balancer that admits all clients.
+const PUBLIC_LOAD_BALANCER: &str =
+    "--set=apiServer.service.type=LoadBalancer,apiServer.service.loadBalancerSourceRanges={0.0.0.0/0}";

@@ -29,8 +29,7 @@
   {{- with $live := lookup "v1" "Service" $metadata.namespace $metadata.name }}
     {{- $protected := dig "metadata" "annotations" "pilothouse.io/protects" "" $live }}
     {{- $losesLoadBalancer := and (eq $live.spec.type "LoadBalancer") (not $isLoadBalancer) }}
-    {{- $losesRanges := and $live.spec.loadBalancerSourceRanges (not $service.loadBalancerSourceRanges) }}
-    {{- if or $losesLoadBalancer $losesRanges (and $protected (ne $protected $protects)) }}
+    {{- if or $losesLoadBalancer (and $protected (ne $protected $protects)) }}
       {{- $_ := set $annotations "pilothouse.io/checked-against" (include "pilothouse.serviceState" $live) }}
     {{- end }}
   {{- end }}

@@ -4,8 +4,7 @@
   {{- $protections := dict }}
   {{- range $key := list
         "keepStateOnUninstall" "apiServer.encryption.resources" "apiServer.audit.enabled"
-        "apiServer.service.annotations" "apiServer.service.loadBalancerSourceRanges"
-        "konnectivity.service.annotations" "konnectivity.service.loadBalancerSourceRanges"
+        "apiServer.service.annotations" "konnectivity.service.annotations"
         "nodes.servingCertificates.allowedCIDRs" "nodes.servingCertificates.allowedDNSSuffixes"
         "networkPolicies.apiServerFrom" }}
     {{- $value := $.Values }}
@@ -17,11 +16,10 @@
     {{- end }}
     {{- $_ := set $protections $key (not (empty $value)) }}
   {{- end }}
-  {{- /* A ClusterIP Service exposes nothing. Its recorded protections stay for the next load balancer. */}}
+  {{- /* A ClusterIP Service exposes nothing. Its recorded protection stays for the next load balancer. */}}
   {{- range $section := list "apiServer" "konnectivity" }}
     {{- if eq ((get $.Values $section).service.type | default $.Values.apiServer.service.type) "ClusterIP" }}
-      {{- $service := print $section ".service." }}
-      {{- $protections = omit $protections (print $service "annotations") (print $service "loadBalancerSourceRanges") }}
+      {{- $protections = omit $protections (print $section ".service.annotations") }}
     {{- end }}
   {{- end }}
   {{- $keyRetention := include "pilothouse.encryptionKeyRetention" . | include "pilothouse.seconds" | int64 }}

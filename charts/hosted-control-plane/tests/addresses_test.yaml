@@ -42,7 +42,7 @@ tests:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
           pattern: '"port":30443}'
   - it: uses the load balancer until a host name resolves
-    set: {apiServer.service.type: LoadBalancer, apiServer.externalAddresses: ["api.example.com:443"]}
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}, apiServer.externalAddresses: ["api.example.com:443"]}
     template: cluster-bootstrap/deployment.yaml
     asserts:
       - matchRegex:

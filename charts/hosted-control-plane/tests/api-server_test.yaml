@@ -16,7 +16,7 @@ tests:
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 85}
   - it: delays shutdown longer behind a load balancer
     template: apiserver/deployment.yaml
-    set: {apiServer.service.type: LoadBalancer}
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}}
     asserts:
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 100}
       - matchRegex:
@@ -25,7 +25,7 @@ tests:
   - it: overlaps the small preset's API servers until a load balancer has noticed both changes
     template: apiserver/deployment.yaml
     values: [../values-small.yaml]
-    set: {apiServer.service.type: LoadBalancer}
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}}
     asserts:
       - equal: {path: spec.minReadySeconds, value: 30}
       - equal: {path: spec.strategy.rollingUpdate, value: {maxSurge: 1, maxUnavailable: 0}}
@@ -143,7 +143,7 @@ tests:
     template: apiserver/services.yaml
     documentIndex: 0
     set:
-      apiServer.service: {type: LoadBalancer, loadBalancerClass: example.com/any, annotations: {a: b}, nodePort: 30443}
+      apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24], loadBalancerClass: example.com/any, annotations: {a: b}, nodePort: 30443}
     asserts:
       - equal: {path: spec.type, value: LoadBalancer}
       - equal: {path: spec.loadBalancerClass, value: example.com/any}

@@ -36,7 +36,7 @@ tests:
       apiServer:
         externalAddresses: [api.example.com]
         ingress: {enabled: true}
-        service: {type: LoadBalancer, port: 443}
+        service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24], port: 443}
       konnectivity.externalAddress: tunnel.example.com
     template: cluster-bootstrap/deployment.yaml
     asserts:
@@ -101,7 +101,7 @@ tests:
           pattern: '"service":"demo-konnectivity-addresses.NAMESPACE.svc"'
       - equal: {path: spec.template.spec.hostAliases, value: [{ip: 127.0.0.1, hostnames: [kubernetes.default.svc]}]}
   - it: puts the API and konnectivity on one load balancer
-    set: {apiServer.service: {type: LoadBalancer, annotations: {private: "true"}}}
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24], annotations: {private: "true"}}}
     asserts:
       - isSubset:
           path: spec
@@ -120,11 +120,11 @@ tests:
           pattern: '"konnectivity":{"service":"demo-kube-apiserver"}'
         template: certificate-authority/deployment.yaml
   - it: keeps a second load balancer for konnectivity's own settings
-    set: {apiServer.service.type: LoadBalancer, konnectivity.service.loadBalancerClass: other}
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}, konnectivity.service.loadBalancerClass: other}
     template: konnectivity/services.yaml
     asserts: [{hasDocuments: {count: 2}}]
   - it: keeps a second load balancer if an additional port would lead to konnectivity
-    set: {apiServer.service: {type: LoadBalancer, additionalPorts: [{name: login, port: 8000}]}}
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24], additionalPorts: [{name: login, port: 8000}]}}
     template: konnectivity/services.yaml
     asserts: [{hasDocuments: {count: 2}}]
   - it: gives Pods the proxy on their node

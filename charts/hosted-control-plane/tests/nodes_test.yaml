@@ -19,7 +19,7 @@ tests:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
           pattern: '"reservedNames":.*"demo-kube-apiserver"'
   - it: waits for a load balancer instead of publishing the in-cluster address
-    set: {apiServer.service.type: LoadBalancer}
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}}
     asserts:
       - matchRegex:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]

@@ -60,10 +60,10 @@ tests:
     set: {cloudControllerManager: {enabled: true, command: /ccm, image: {repository: ccm, tag: v1}}}
     asserts: [{matchRegexRaw: {pattern: "--cloud-provider=external"}}]
   - it: waits for the load balancer's address
-    set: {apiServer.service.type: LoadBalancer}
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}}
     asserts:
       - matchRegexRaw: {pattern: "wait service/demo-kube-apiserver --for=jsonpath='\\{.status.loadBalancer.ingress\\}'"}
   - it: does not wait for the load balancer if an address is configured
-    set: {apiServer.service.type: LoadBalancer, apiServer.externalAddresses: [api.example.com]}
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24]}, apiServer.externalAddresses: [api.example.com]}
     asserts:
       - notMatchRegexRaw: {pattern: "loadBalancer.ingress"}

@@ -140,7 +140,7 @@ tests:
     set: {apiServer.service.additionalPorts: [{name: other, port: 6443}]}
     asserts: [{failedTemplate: {errorPattern: "Set another name and port"}}]
   - it: rejects a load balancer that may be public by accident
-    set: {apiServer.service: {type: LoadBalancer, externalTrafficPolicy: Local, annotations: {internal: "true"}}}
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24], externalTrafficPolicy: Local, annotations: {internal: "true"}}}
     asserts: [{failedTemplate: {errorPattern: "Set konnectivity.service.annotations"}}]
   - it: rejects a node port for konnectivity without an address
     set: {konnectivity.service.type: NodePort}
@@ -210,3 +210,15 @@ tests:
   - it: rejects an etcd image of an unknown version
     set: {etcd.image.digest: "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}
     asserts: [{failedTemplate: {errorPattern: "Set etcd.version to the version in that image"}}]
+  - it: rejects a load balancer without source ranges
+    set: {apiServer.service.type: LoadBalancer}
+    asserts: [{failedTemplate: {errorPattern: "Set apiServer.service.loadBalancerSourceRanges to the networks"}}]
+  - it: rejects a load balancer for konnectivity without source ranges
+    set: {konnectivity.service.type: LoadBalancer}
+    asserts: [{failedTemplate: {errorPattern: "Set konnectivity.service.loadBalancerSourceRanges to the networks"}}]
+  - it: does not suggest all addresses if an annotation has the source ranges
+    set:
+      apiServer.service:
+        type: LoadBalancer
+        annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: 10.0.0.0/8}
+    asserts: [{failedTemplate: {errorPattern: "Move them there from the annotation"}}]

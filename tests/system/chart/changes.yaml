@@ -132,7 +132,7 @@ running:
 balanced:
   values:
     network.serviceSubnets: [10.96.0.0/16, "fd00::/112"]
-    apiServer.service: {type: LoadBalancer, annotations: {example.com/internal: "true"}}
+    apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: &private [10.0.0.0/8], annotations: {example.com/internal: "true"}}
     apiServer.externalAddresses: ["api.example:6443"]
   # The load balancer has no address now, as after a reinstall.
   record: {nodes.addresses: ["203.0.113.9:6443", "api.example:6443"]}
@@ -142,7 +142,11 @@ balanced:
     - {set: {network.serviceSubnets: null}, by: *subnet-readers, says: Services have addresses in these ranges}
     - {set: {apiServer.externalAddresses: [new.example]}, by: [chart], says: "at api.example:6443", oneSide: *address}
     - {set: {apiServer: null}, by: [chart], says: "at 203.0.113.9:6443", oneSide: *address, policy: load balancer}
-    - {set: {apiServer.service.type: null}, by: [chart], says: (load balancer, oneSide: *objects, policy: load balancer}
+    - set: {apiServer.service.type: null, apiServer.service.loadBalancerSourceRanges: null}
+      by: [chart]
+      says: (load balancer
+      oneSide: *objects
+      policy: load balancer
     - {set: {apiServer.service.port: 443}, by: [chart], says: (port 6443), oneSide: *objects}
     # No process has recorded the annotations yet. The policy cannot see that.
     - {set: {apiServer.service.annotations: null}, policy: annotations}
@@ -158,7 +162,7 @@ node-port:
     backup: *backup
   cases:
     - set: {apiServer.service.port: 443}
-    - set: {apiServer.service: {type: LoadBalancer}, konnectivity.service.type: LoadBalancer}
+    - set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: *private}, konnectivity.service.type: LoadBalancer}
     - {set: {apiServer.service: null}, by: [chart], says: (node port 30043), oneSide: *objects}
     - {set: {apiServer.service.nodePort: 30050}, by: [chart], says: (node port 30043), oneSide: *objects}
     - {set: {konnectivity.service.nodePort: 30060}, by: [chart], says: (node port 30044), oneSide: *objects}
@@ -199,7 +203,7 @@ default-class:
     - {set: {apiServer.ingress.className: other}, by: [chart], says: at the default class, oneSide: *objects}
 
 without-nodes:
-  values: {etcd.external: *external, apiServer.service.type: LoadBalancer}
+  values: {etcd.external: *external, apiServer.service.type: LoadBalancer, apiServer.service.loadBalancerSourceRanges: *private}
   record: {nodes: null}
   kubectl: [delete configmap without-nodes-etcd-record]
   cases:
@@ -311,14 +315,12 @@ protected:
       policy: konnectivity load balancer
     - by: *both
       says: is no longer set
-      policy: source ranges and annotations
+      policy: annotations
       set:
         backup.retention: null
         certificateAuthority.rotation.encryptionKeyRetention: null
         apiServer.service.annotations: null
-        apiServer.service.loadBalancerSourceRanges: null
         konnectivity.service.annotations: null
-        konnectivity.service.loadBalancerSourceRanges: null
         nodes.servingCertificates.allowedCIDRs: null
         nodes.servingCertificates.allowedDNSSuffixes: null
         networkPolicies.apiServerFrom: null

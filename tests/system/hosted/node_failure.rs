@@ -11,14 +11,15 @@ use net::health::Reason;
 use test_harness::hosted::node_failure::{placement, until_monitored};
 use test_harness::hosted::{HostedPlane, PodView, Tenant, TestNodes, node_of, with_release_on};
 use test_harness::{Status, eventually, with_slow_polling};
+use crate::hosted::PUBLIC_LOAD_BALANCER;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(360);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_and_drains_remove_nothing_that_is_needed() {
     // The API servers and konnectivity share one Service of this type.
-    let shared = "--set=apiServer.service.type=LoadBalancer,apiServer.externalAddresses={192.0.2.1}";
-    let values = ["--set", &placement(), "--set=etcd.lostVolumeTimeout=1s", shared];
+    let shared = [PUBLIC_LOAD_BALANCER, "apiServer.externalAddresses={192.0.2.1}"].join(",");
+    let values = ["--set", &placement(), "--set=etcd.lostVolumeTimeout=1s", &shared];
     let nodes = TestNodes::own("partition", |_| ()).await;
     with_slow_polling(Box::pin(with_release_on(nodes, &values, 12, async |plane, tenant| {
         Box::pin(an_isolated_node_evicts_nothing(plane, tenant)).await;

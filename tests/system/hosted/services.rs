@@ -16,6 +16,7 @@ use test_harness::hosted::{
 };
 use test_harness::{Health, Status, eventually};
 use tokio::time::Instant;
+use crate::hosted::PUBLIC_LOAD_BALANCER;
 
 /// One Pod per component, and two cloud controller managers.
 const PODS: usize = 7 + 2;
@@ -90,7 +91,7 @@ async fn an_install_waits_for_neither_its_dns_record_nor_its_cluster_object() {
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_3_binary(), tenant.kubeconfig());
     let small = Release::values_file("values-small.yaml");
-    let address = format!("--set=apiServer.service.type=LoadBalancer,apiServer.externalAddresses={{{NAME}}}");
+    let address = format!("{PUBLIC_LOAD_BALANCER},apiServer.externalAddresses={{{NAME}}}");
     let values = [&small, &address, "--set=clusterAPI.enabled=true", "--atomic", "--timeout=240s"];
     let release = Release::new(&tenant, &helm, "demo", &values);
     release.install().await;
@@ -184,7 +185,8 @@ fn node_port(node: &str) -> Value {
 }
 
 fn load_balancer() -> Value {
-    json!({"apiServer": {"service": {"type": "LoadBalancer", "nodePort": 0}, "externalAddresses": []}})
+    let service = json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ["0.0.0.0/0"], "nodePort": 0});
+    json!({"apiServer": {"service": service, "externalAddresses": []}})
 }
 
 /// Writes a values file.

@@ -19,6 +19,8 @@
       apiServer.externalAddresses to the address of a node or of your load balancer.
   {{- end }}
 
+  {{- include "pilothouse.validate.sourceRanges" (dict "key" "apiServer.service" "service" $service) }}
+
   {{- /* Kubernetes rejects the remaining combinations too, but only after Helm has applied other objects. */}}
   {{- $isClusterIP := eq $service.type "ClusterIP" }}
   {{- if and $isClusterIP $service.nodePort }}
@@ -41,6 +43,22 @@
   {{- if and $hasTwoFamilies (eq .Values.ipFamilyPolicy "SingleStack") }}
     - A SingleStack Service has one IP family. Set one entry in apiServer.service.ipFamilies, or remove
       ipFamilyPolicy.
+  {{- end }}
+{{- end }}
+
+{{/* The error for a load balancer without source ranges (docs/design/settings.md#source-ranges).
+     Argument: dict with key and service (its values). */}}
+{{- define "pilothouse.validate.sourceRanges" }}
+  {{- $lacksRanges := and (eq .service.type "LoadBalancer") (not .service.loadBalancerSourceRanges) }}
+
+  {{- /* The field overrides this annotation, so 0.0.0.0/0 would open what the annotation has closed. */}}
+  {{- $annotation := "service.beta.kubernetes.io/load-balancer-source-ranges" }}
+  {{- if and $lacksRanges (get (.service.annotations | default dict) $annotation) }}
+    - A load balancer needs its source ranges in {{ .key }}.loadBalancerSourceRanges. Move them there from the
+      annotation {{ $annotation }}.
+  {{- else if $lacksRanges }}
+    - A load balancer needs source ranges. Set {{ .key }}.loadBalancerSourceRanges to the networks of your nodes
+      and users. To allow everyone, set it to [0.0.0.0/0], and add ::/0 for IPv6.
   {{- end }}
 {{- end }}
 

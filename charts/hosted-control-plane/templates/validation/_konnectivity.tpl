@@ -34,6 +34,11 @@
       konnectivity.service.nodePort and konnectivity.externalAddress.
   {{- end }}
 
+  {{- /* It inherits the ranges of the API's load balancer, whose own error is enough. */}}
+  {{- if not (include "pilothouse.hasApiLoadBalancer" .) }}
+    {{- include "pilothouse.validate.sourceRanges" (dict "key" "konnectivity.service" "service" $service) }}
+  {{- end }}
+
   {{- /* Kubernetes rejects the next two combinations too, but only after Helm has applied other objects. */}}
   {{- if and (eq $service.type "ClusterIP") $service.nodePort }}
     - A ClusterIP Service has no node port. Set konnectivity.service.type to NodePort or LoadBalancer, or remove
@@ -47,7 +52,7 @@
   {{- end }}
 
   {{- /* Annotations cannot be copied, because they may claim an IP or a DNS name. Without them, the
-         second load balancer of a private control plane would be public. */}}
+         second load balancer of a private control plane would get a public address. */}}
   {{- $hasOwnLoadBalancer := include "pilothouse.hasKonnectivityLoadBalancer" . }}
   {{- $isConfigured := or $chosenType $service.annotations }}
   {{- if and $hasOwnLoadBalancer .Values.apiServer.service.annotations (not $isConfigured) }}

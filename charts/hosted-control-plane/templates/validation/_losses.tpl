@@ -79,8 +79,8 @@
     {{- $lost := include "pilothouse.lostAccess" (dict "root" $root "anchor" $anchor "addresses" $addresses) | fromJson }}
     {{- $losses := $lost.descriptions }}
 
-    {{- /* The remedy names whole sections. A load balancer without its annotations can become public, or
-           get another address. */}}
+    {{- /* The remedy names whole sections. A load balancer without its annotations can get another
+           address. */}}
     {{- $keys := list
           "apiServer.service" "apiServer.externalAddresses" "apiServer.endpointAddresses"
           "konnectivity.enabled" "konnectivity.service" "konnectivity.externalAddress" }}

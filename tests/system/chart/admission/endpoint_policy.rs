@@ -73,22 +73,22 @@ impl Management {
         self.kubectl(&format!("{patch} --subresource=status --patch={status}"));
     }
 
-    /// Writes the settings record of a cluster that has nodes and source ranges.
-    fn record_nodes_and_ranges(&self, release: &str) {
+    /// Writes the settings record of a cluster that has nodes, and annotations on its load balancer.
+    fn record_nodes_and_annotations(&self, release: &str) {
         let record = json!({
             "nodes": {"dnsDomain": "cluster.local", "addresses": ["203.0.113.9:6443"]},
-            "protections": {"apiServer.service.loadBalancerSourceRanges": {"value": true, "since": 1}},
+            "protections": {"apiServer.service.annotations": {"value": true, "since": 1}},
         });
         let create = format!("--namespace=tenants create configmap {release}-settings-record");
         self.kubectl(&format!("{create} --from-literal=settings.json={record}"));
     }
 
-    /// Returns the name and the source ranges of each load balancer of a release.
+    /// Returns the name and the annotation `scheme` of each load balancer of a release.
     fn load_balancers(&self, release: &str) -> String {
         self.kubectl(&format!(
             "--namespace=tenants get services --selector=app.kubernetes.io/instance={release} \
              --field-selector=spec.type=LoadBalancer \
-             --output=jsonpath={{range.items[*]}}{{.metadata.name}}{{.spec.loadBalancerSourceRanges}};{{end}}"
+             --output=jsonpath={{range.items[*]}}{{.metadata.name}}{{..scheme}};{{end}}"
         ))
     }
 
@@ -120,12 +120,13 @@ impl Management {
     }
 }
 
-/// Values with two load balancers. That of konnectivity inherits the source ranges.
-fn two_load_balancers(ranges: &[&str]) -> Value {
-    json!({
-        "apiServer": {"service": {"type": "LoadBalancer", "loadBalancerSourceRanges": ranges}},
-        "konnectivity": {"service": {"type": "LoadBalancer"}},
-    })
+fn load_balancer(annotations: &Value) -> Value {
+    let ranges = ["10.0.0.0/8"];
+    json!({"service": {"type": "LoadBalancer", "loadBalancerSourceRanges": ranges, "annotations": annotations}})
+}
+
+fn two_load_balancers(annotations: &Value) -> Value {
+    json!({"apiServer": load_balancer(annotations), "konnectivity": load_balancer(annotations)})
 }
 
 fn with_consent(values: &Value, rejection: &str) -> Value {
@@ -147,10 +148,10 @@ fn assert_denied(result: Result<String, String>, loss: &str) -> String {
 async fn a_sync_needs_a_consent_that_is_valid_once() {
     let management = Management::ready().await;
     management.protect_endpoints().await;
-    let private = two_load_balancers(&["10.0.0.0/8"]);
-    let open = two_load_balancers(&[]);
+    let private = two_load_balancers(&json!({"scheme": "internal"}));
+    let public = two_load_balancers(&json!({}));
     management.sync(&private).unwrap();
-    let rejection = assert_denied(management.sync(&open), "source ranges");
+    let rejection = assert_denied(management.sync(&public), "annotations");
     assert_eq!(offered_consent(&rejection).len(), 2, "{rejection}");
 
     // An entry names a second, and the following changes must have a later one.
@@ -164,18 +165,18 @@ async fn a_sync_needs_a_consent_that_is_valid_once() {
     // The consent outlasts the writes of a cloud controller, and allows no other loss.
     management.provision("demo-kube-apiserver");
     assert_denied(management.sync(&with_consent(&json!({}), &rejection)), "load balancer");
-    management.sync(&with_consent(&open, &rejection)).unwrap();
+    management.sync(&with_consent(&public, &rejection)).unwrap();
     assert_eq!(management.load_balancers("demo"), "demo-konnectivity;demo-kube-apiserver;");
 
     // The entries stay in the values, or come back with an old commit.
     for restored in [with_consent(&private, &rejection), private] {
         management.sync(&restored).unwrap();
-        assert_denied(management.sync(&with_consent(&open, &rejection)), "source ranges");
+        assert_denied(management.sync(&with_consent(&public, &rejection)), "annotations");
     }
 
-    let empty = json!({"spec": {"loadBalancerSourceRanges": []}});
+    let empty = json!({"metadata": {"annotations": null}});
     let patch = format!("patch service demo-kube-apiserver --patch={empty}");
-    assert_denied(management.try_kubectl(&patch), "source ranges");
+    assert_denied(management.try_kubectl(&patch), "annotations");
 
     other_services_are_not_checked(&management);
     the_policy_has_no_type_errors(&management);
@@ -210,9 +211,9 @@ fn the_namespace_can_be_deleted(management: &Management) {
 async fn a_rollback_is_denied_and_the_steps_in_the_message_work() {
     let management = Management::ready().await;
     management.protect_endpoints().await;
-    let private = two_load_balancers(&["10.0.0.0/8"]);
+    let private = two_load_balancers(&json!({"scheme": "internal"}));
     // These values also prune the Service of konnectivity.
-    let open = json!({"apiServer": {"service": {"type": "LoadBalancer"}}});
+    let public = json!({"apiServer": load_balancer(&json!({}))});
 
     for (helm, release) in [(HELM, "demo"), (HELM_3, "other")] {
         let upgrade = |values: &Value| {
@@ -234,25 +235,25 @@ async fn a_rollback_is_denied_and_the_steps_in_the_message_work() {
             assert_ne!(objects(), running, "{helm}: the rollback changes the other objects");
             running
         };
-        let only_the_open_one = format!("{release}-kube-apiserver;");
+        let only_the_public_one = format!("{release}-kube-apiserver;");
 
         // Without a settings record, the chart asks for no consent.
-        for values in [&json!({}), &private, &open] {
+        for values in [&json!({}), &private, &public] {
             upgrade(values).unwrap();
         }
-        assert_eq!(management.load_balancers(release), only_the_open_one, "{helm}");
+        assert_eq!(management.load_balancers(release), only_the_public_one, "{helm}");
 
         // A rollback that loses nothing is allowed. The check of revision 3 is no longer valid.
         roll_back(2).unwrap();
-        management.record_nodes_and_ranges(release);
-        let running = deny(3, "source ranges");
+        management.record_nodes_and_annotations(release);
+        let running = deny(3, "annotations");
         upgrade(&private).unwrap();
         assert_eq!(objects(), running, "{helm}");
 
-        let rejection = upgrade(&open).unwrap_err();
-        let accepted = with_consent(&open, &rejection);
+        let rejection = upgrade(&public).unwrap_err();
+        let accepted = with_consent(&public, &rejection);
         upgrade(&accepted).unwrap();
-        assert_eq!(management.load_balancers(release), only_the_open_one, "{helm}");
+        assert_eq!(management.load_balancers(release), only_the_public_one, "{helm}");
 
         // This rollback adds a ClusterIP Service for konnectivity, whose removal needs consent.
         let running = deny(1, "load balancer");

@@ -6,6 +6,7 @@ use serde_json::json;
 use test_harness::hosted::gateway::{CURL, NFTABLES, SmallCluster};
 use test_harness::hosted::{Tenant, TestNodes};
 use test_harness::with_slow_polling;
+use crate::hosted::PUBLIC_LOAD_BALANCER;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_load_balancer_carries_the_api_and_the_tunnel() {
@@ -16,7 +17,7 @@ async fn one_load_balancer_carries_the_api_and_the_tunnel() {
 
 async fn run(management: &ManagementCluster) {
     let tenant = Tenant::new(&management.kubeconfig(), "tenant").await;
-    let values = [NFTABLES, "--set=apiServer.service.type=LoadBalancer"];
+    let values = [NFTABLES, PUBLIC_LOAD_BALANCER];
     let cluster = SmallCluster::install(management, tenant, &values).await;
     let kubectl = async |line: &str| {
         management.kubectl(line.split(' ').chain(["--namespace=tenant"])).await.unwrap().output
