@@ -4,7 +4,7 @@
 ## Never repeat a section such as etcd, because Helm uses only the last one.
 ## docs/how-to/install.md creates the Secret and the priority class.
 
-## Always set both versions. Otherwise, a newer chart upgrades Kubernetes and etcd.
+## Without a version, the chart's default applies, but never starts a minor upgrade.
 kubernetesVersion: 1.37.2
 etcd:
   version: 3.7.5

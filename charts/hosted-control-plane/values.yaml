@@ -32,7 +32,7 @@ clusterName: ""
 # a pre-release such as 1.38.0-rc.0. Defaults to 1.37.2.
 # Changing it: Raise it by one minor version at a time. You can go back only if you set
 # `emulatedVersion` in the same change. If the value is empty and the default is a newer minor version,
-# `helm upgrade` fails.
+# the change is rejected.
 kubernetesVersion: ""
 
 # -- Version whose APIs, features and storage formats the components keep, so that you can roll back
@@ -191,7 +191,7 @@ etcd:
     secretName: ""
   # -- Version of etcd: 3.6.x or 3.7.x. Defaults to 3.7.5.
   # Changing it: To return to an older minor version, follow the guide "Downgrade etcd". If the value is
-  # empty and the default is a newer minor version, `helm upgrade` fails.
+  # empty and the default is a newer minor version, the change is rejected.
   version: ""
   image:
     # -- Image repository. Defaults to the component's image in the registry set under `images`.

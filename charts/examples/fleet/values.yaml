@@ -11,7 +11,7 @@ chart:
 # Values of the chart hosted-control-plane. Copy the load balancer, OIDC, monitoring and the priority
 # class from its values-starter.yaml.
 values:
-  # Always set both versions. Otherwise, a newer chart upgrades Kubernetes and etcd.
+  # Both versions are required, so that a newer chart changes neither.
   kubernetesVersion: 1.37.2
   etcd:
     version: 3.7.5

@@ -83,7 +83,7 @@ recorded:
     - set: {kubernetesVersion: null, etcd.version: null}
       by: [chart]
       says: would upgrade this cluster from 1.36.3
-      oneSide: &default A process cannot tell a default from a choice.
+      oneSide: &default The processes check it with the version skew rules, which need their binaries.
     - set: {nameOverride: other}
       by: [chart]
       says: a new, empty control plane

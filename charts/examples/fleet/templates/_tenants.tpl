@@ -43,7 +43,7 @@
 {{- define "fleet.checkValues" }}
   {{- $etcd := .values.etcd | default dict }}
   {{- if not (and .values.kubernetesVersion (or $etcd.version ($etcd.external).endpoints)) }}
-    {{- fail (printf "Set values.kubernetesVersion and values.etcd.version in values.yaml or in %s. Otherwise, a newer chart upgrades them." .path) }}
+    {{- fail (printf "Set values.kubernetesVersion and values.etcd.version in values.yaml or in %s. Otherwise, they depend on the chart." .path) }}
   {{- end }}
 
   {{- if eq (toString .values.keepStateOnUninstall) "false" }}

@@ -130,6 +130,9 @@ instance: {ports: {nodeProxy: 6445}}
 {{- end }}
 kubernetesVersion: {{ include "pilothouse.kubernetesVersion" . | quote }}
 emulatedVersion: {{ toJson .Values.emulatedVersion }}
+{{- if not (or .Values.kubernetesVersion .Values.emulatedVersion) }}
+versionIsDefault: true
+{{- end }}
 featureGates: {{ toJson .Values.featureGates }}
 {{- /* The supervisor rejects a version that does not accept the gates for the nodes
        (docs/design/settings.md#feature-gates). */}}

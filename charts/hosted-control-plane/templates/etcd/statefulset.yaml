@@ -156,6 +156,9 @@ etcd:
            minus the shutdown timeout, minus 10 s to confirm the shutdown with a peer and exit.
            The schema requires a grace period that leaves at least 10 s. */}}
     maxShutdownDelay: {{ sub (int .Values.etcd.terminationGracePeriodSeconds) (add $shutdownTimeout 10) }}s
+{{- if not .Values.etcd.version }}
+versionIsDefault: true
+{{- end }}
 {{- if include "pilothouse.etcdHasHostsFile" . }}
 instance:
   hostsFile: /etc/hosts

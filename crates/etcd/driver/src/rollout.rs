@@ -26,18 +26,18 @@ use net::management_api::{
     list,
 };
 use supervisor_flags::Release;
-use supervisor_flags::skew::{self, SkewCheck};
+use supervisor_flags::skew::SkewCheck;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::child::Child;
 use crate::cluster::objects::{
-    is_ephemeral, last_container_crash, template_lacks_hosts_file, template_quota, template_version,
+    is_ephemeral, last_container_crash, template_lacks_hosts_file, template_quota, template_version, template_version_is_default,
 };
 use crate::cluster::{Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
 use crate::member::{Member, unix_time};
 use crate::membership::remove_surplus;
-use crate::membership::version::cluster_version;
+use crate::membership::version::{check_version, cluster_version};
 use crate::risks;
 use crate::status_line::{ProblemGuard, StatusLine};
 use crate::volume::VolumeFiles;
@@ -647,7 +647,7 @@ fn quota_rejection(set: &StatefulSet, running_quota: u64, database: u64) -> Opti
 /// rejected version would not start. That stops a single member for good, and etcd converts its
 /// data for a downgrade only while all members run.
 fn version_rejection(set: &StatefulSet, cluster: Option<Release>) -> Option<Problem> {
-    match skew::etcd_member(template_version(set)?, cluster) {
+    match check_version(template_version(set)?, template_version_is_default(set), cluster) {
         SkewCheck::Rejected(why) => Some(Problem::rejected(&why)),
         SkewCheck::Allowed | SkewCheck::Wait(_) => None,
     }
@@ -707,6 +707,17 @@ mod tests {
         assert!(rejection("2Gi", 3).unwrap().remedy.starts_with("set etcd.quota to 8192Mi"));
         assert_eq!(rejection("2Gi", 1), None);
         assert_eq!(rejection("8Gi", 9), None, "an update may be what repairs a full database");
+    }
+
+    #[test]
+    fn a_default_version_replaces_no_member_of_an_older_minor_version() {
+        let arguments = ["run", "--set-json=versionIsDefault=true", "--", "etcd"];
+        let container = json!({"image": "etcd:3.7.5-0", "args": arguments});
+        let set = json!({"spec": {"template": {"spec": {"containers": [container]}}}});
+        let set: StatefulSet = serde_json::from_value(set).unwrap();
+
+        assert!(version_rejection(&set, Release::parse("3.6.0").ok()).is_some());
+        assert!(version_rejection(&set, Release::parse("3.7.0").ok()).is_none());
     }
 
     #[test]

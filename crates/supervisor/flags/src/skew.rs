@@ -3,12 +3,14 @@
 
 mod api_server;
 mod controller;
+mod default_version;
 mod etcd;
 #[cfg(test)]
 mod property_tests;
 
 pub use api_server::{api_server, declared_version, version_to_record};
 pub use controller::controller;
+pub use default_version::default_version;
 pub use etcd::etcd_member;
 
 /// The name and version of a serving API server.
@@ -24,4 +26,12 @@ pub enum SkewCheck {
     /// The operator has to act, as the text says. The result can still change with the other
     /// versions.
     Rejected(String),
+}
+
+impl SkewCheck {
+    /// Returns this result, or `next` if this one allows the start.
+    #[must_use]
+    pub fn and(self, next: Self) -> Self {
+        if self == Self::Allowed { next } else { self }
+    }
 }

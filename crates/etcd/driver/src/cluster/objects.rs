@@ -16,6 +16,12 @@ pub(crate) fn template_version(set: &StatefulSet) -> Option<Release> {
     image_version(set).or_else(declared)
 }
 
+/// Returns whether the chart has chosen the template's version, because `etcd.version` is empty.
+pub(crate) fn template_version_is_default(set: &StatefulSet) -> bool {
+    supervisor_container(set)
+        .is_some_and(|(_, arguments)| arguments.values.get("versionIsDefault").is_some_and(|it| it == true))
+}
+
 /// Returns the template's `etcd.quota`, if the Pilothouse chart has rendered the arguments.
 pub(crate) fn template_quota(set: &StatefulSet) -> Option<Bytes> {
     let (_, arguments) = supervisor_container(set)?;

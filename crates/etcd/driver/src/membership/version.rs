@@ -44,7 +44,8 @@ impl Condition for Compatible<'_> {
             Ok(stored) => stored,
             Err(error) => return CheckResult::NotYet(error_chain(&error)),
         };
-        let skew = check_skew(self.version, stored, async || peers_version(self.member).await).await;
+        let peers = async || peers_version(self.member).await;
+        let skew = check_skew(self.version, self.member.config.version_is_default, stored, peers).await;
         report_skew(skew, &self.member.status, self.events)
     }
 }
@@ -55,14 +56,23 @@ impl Condition for Compatible<'_> {
 /// the cluster since, so the peers decide if nothing is stored or the stored version would reject.
 async fn check_skew(
     version: Release,
+    is_default: bool,
     stored: Option<Release>,
     peers: impl AsyncFnOnce() -> Option<Release>,
 ) -> SkewCheck {
-    let result = skew::etcd_member(version, stored);
+    // A new member cannot finish an upgrade, because the members with data still have to follow.
+    let could_upgrade_unasked = is_default && stored.is_some();
+    let result = check_version(version, could_upgrade_unasked, stored);
     if stored.is_some() && !matches!(result, SkewCheck::Rejected(_)) {
         return result;
     }
-    peers().await.map_or(result, |current| skew::etcd_member(version, Some(current)))
+    peers().await.map_or(result, |current| check_version(version, could_upgrade_unasked, Some(current)))
+}
+
+/// Checks whether `version` may run in a `cluster`. `is_default` says that the values do not name it.
+pub(crate) fn check_version(version: Release, is_default: bool, cluster: Option<Release>) -> SkewCheck {
+    let result = skew::etcd_member(version, cluster);
+    if is_default { result.and(skew::default_version("etcd.version", version, cluster)) } else { result }
 }
 
 /// The cluster version according to the peers that respond.
@@ -92,10 +102,26 @@ mod tests {
     #[tokio::test]
     async fn peers_override_an_outdated_stored_version() {
         let [older, newer] = ["3.6.16", "3.7.3"].map(|version| Release::parse(version).unwrap());
-        assert_eq!(check_skew(older, Some(newer), async || Some(older)).await, SkewCheck::Allowed);
+        assert_eq!(check_skew(older, false, Some(newer), async || Some(older)).await, SkewCheck::Allowed);
         for peers in [None, Some(newer)] {
-            let result = check_skew(older, Some(newer), async || peers).await;
+            let result = check_skew(older, false, Some(newer), async || peers).await;
             assert!(matches!(result, SkewCheck::Rejected(_)), "{peers:?}: {result:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_default_version_upgrades_no_data() {
+        let [older, newer] = ["3.6.16", "3.7.3"].map(|version| Release::parse(version).unwrap());
+        for (is_default, stored, peers, is_allowed) in [
+            (true, Some(older), Some(older), false),
+            (true, Some(older), None, false),
+            (false, Some(older), Some(older), true),
+            // The cluster was upgraded while this member was away.
+            (true, Some(older), Some(newer), true),
+            (true, None, Some(older), true),
+        ] {
+            let result = check_skew(newer, is_default, stored, async || peers).await;
+            assert_eq!(result == SkewCheck::Allowed, is_allowed, "{is_default} {stored:?} {peers:?}");
         }
     }
 

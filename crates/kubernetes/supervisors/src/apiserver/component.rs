@@ -158,6 +158,7 @@ impl Apiserver {
         let upgrades = Upgrades {
             // `pilothouse up` also takes a version without a patch number, and checks its binaries itself.
             declared: declared.and_then(|it| Release::parse(it).ok()),
+            is_default: context.config.version_is_default,
             record: context.management.store(record)?,
             serving: configuration.serving_api_servers.clone(),
             supervisors: configuration.api_server_supervisors.clone(),

@@ -47,6 +47,10 @@ credentials:
 # -- Addresses of the components, by component name, such as `etcd` or `kube-apiserver`.
 peers: {}
 
+# -- Whether the chart has chosen the version of this API server or etcd member, because the values name
+# none. The supervisor then rejects a newer minor version than the cluster has run.
+versionIsDefault: false
+
 # -- What the values protect, as seconds or a boolean for each key. The certificate authority
 # records it, and reports a reduction that has no consent.
 protections: {}

@@ -56,7 +56,7 @@ const KEY_SCOPES: &[(Scope, &[&str])] = &[
 
     (Scope::Derived, &[
         "listenAddress", "instance", "credentials", "peers", "state", "management", "advertise",
-        "restore.required", "restore.expect", "protections",
+        "restore.required", "restore.expect", "protections", "versionIsDefault",
     ]),
 
     (Scope::Hosted, &[

@@ -67,6 +67,7 @@ pub struct Config {
     pub credentials: Credentials,
     #[serde(deserialize_with = "crate::config::scalars::by_name")]
     pub peers: BTreeMap<Component, Peer>,
+    pub version_is_default: bool,
     pub protections: BTreeMap<String, Protection>,
     pub state: State,
     pub management: Management,

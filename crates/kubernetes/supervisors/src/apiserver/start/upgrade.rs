@@ -10,7 +10,7 @@ use base_fs::{read_limited, write_private};
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use net::health::{HealthClient, StatusRegistry};
 use net::tls::TlsFiles;
-use supervisor_flags::skew::version_to_record;
+use supervisor_flags::skew::{default_version, version_to_record};
 use supervisor_flags::{KubernetesVersion, Release};
 use supervisor_runtime::probes::api_servers::{ServerVersions, ServingApiServers};
 use supervisor_runtime::records::VersionRecord;
@@ -36,6 +36,8 @@ const RECORD_DETAIL: &str = "versionRecord";
 pub(crate) struct Upgrades {
     /// The value `kubernetesVersion`, if it is set.
     pub(crate) declared: Option<Release>,
+    /// Whether `declared` is only the chart's default.
+    pub(crate) is_default: bool,
     pub(crate) record: Option<VersionRecord>,
     pub(crate) serving: ServingApiServers,
     /// The supervisors of all API servers, ready or not.
@@ -131,7 +133,10 @@ impl Upgrades {
             Err(why) => return CheckResult::NotYet(why),
         };
 
-        let skew = supervisor_flags::skew::api_server(own, record, &serving.versions);
+        let mut skew = supervisor_flags::skew::api_server(own, record, &serving.versions);
+        if self.is_default {
+            skew = skew.and(default_version("kubernetesVersion", own.effective(), record));
+        }
         let result = report_skew(skew, &self.registry, &self.events);
         if result == CheckResult::Met(()) {
             self.note_allowed(own);
@@ -276,6 +281,7 @@ mod tests {
         let file = |name: &str| directory.path().join(name);
         Upgrades {
             declared: None,
+            is_default: false,
             record: Some(VersionRecord::file(file("record"))),
             serving: ServingApiServers::Listed(Vec::new()),
             supervisors: None,
@@ -305,6 +311,19 @@ mod tests {
         let why = reason_to_wait(&upgrades, "1.38.0").await;
         assert!(why.contains("kubernetesVersion is 1.37.2"), "{why}");
         assert_eq!(upgrades.try_admit("1.37.3".parse().unwrap()).await, CheckResult::Met(()));
+    }
+
+    #[tokio::test]
+    async fn a_default_version_starts_no_minor_upgrade() {
+        let directory = tempfile::tempdir().unwrap();
+        let named = upgrades(&directory);
+        let default = Upgrades { is_default: true, ..named.clone() };
+        named.record.as_ref().unwrap().raise(release("1.36.3")).await.unwrap();
+
+        let why = reason_to_wait(&default, "1.37.2").await;
+        assert!(why.contains("kubernetesVersion is not set"), "{why}");
+        assert_eq!(default.try_admit("1.36.4".parse().unwrap()).await, CheckResult::Met(()));
+        assert_eq!(named.try_admit("1.37.2".parse().unwrap()).await, CheckResult::Met(()));
     }
 
     #[tokio::test]
