@@ -18,6 +18,17 @@ positiveDuration:
   expected: a duration above zero in whole seconds, such as 90s, 1h30m or 7d
   pattern: <duration>
   except: <zero>
+# `6m` is meant as months.
+minutes:
+  pattern: 0*[1-9][0-9]*m
+retention:
+  expected: days or hours, such as 180d or 12h, because m means minutes
+  pattern: <duration>
+  except: <minutes>?
+positiveRetention:
+  expected: days or hours above zero, such as 180d or 12h, because m means minutes
+  pattern: <duration>
+  except: <minutes> | <zero>
 shortDuration:
   expected: a duration above zero, such as 500ms, 2s or 1m30s
   pattern: <duration> | [0-9]{1,6}ms

@@ -500,7 +500,7 @@ certificateAuthority.rotation.encryptionKey:
   schema: {minimum: 1, maximum: 1000000}
 certificateAuthority.rotation.encryptionKeyRetention:
   change: one-way
-  schema: {is: duration}
+  schema: {is: retention}
 certificateAuthority.rotation.certificateAuthorities:
   change: one-way
   schema: {minimum: 1, maximum: 1000000}
@@ -656,7 +656,7 @@ backup.serviceAccountAnnotations:
 backup.caBundle: {change: safe}
 backup.retention:
   change: one-way
-  schema: {is: positiveDuration, notNull: true}
+  schema: {is: positiveRetention, notNull: true}
 backup.baseInterval:
   change: safe
   schema: {is: positiveDuration}

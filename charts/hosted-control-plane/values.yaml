@@ -833,7 +833,7 @@ backup:
   serviceAccountAnnotations: {}
   # -- PEM certificates of the store's CA, at most 250 kB. The public CAs are always trusted.
   caBundle: ""
-  # -- How far back you can restore. The newest full snapshot is always kept.
+  # -- How far back you can restore, in days or hours. The newest full snapshot is always kept.
   # Changing it: A shorter time deletes the older backups, and needs consent.
   retention: 7d
   # -- Longest time between two bases (full snapshots).

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use net::health::HealthClient;
 use net::management_api::ManagementAccess;
+use supervisor_runtime::config::Period;
 use supervisor_runtime::{ExtraCommand, FatalError};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -18,8 +19,8 @@ pub(crate) enum Command {
         /// Name of the release
         release: String,
         /// Time after which the command exits with 1
-        #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = humantime::parse_duration)]
-        timeout: Duration,
+        #[arg(long, value_name = "DURATION", default_value = "2m")]
+        timeout: Period,
         /// Wait only until the last change is complete, like `pilothouse wait --ignore-rotations`
         #[arg(long)]
         until_complete: bool,
@@ -31,7 +32,7 @@ pub(crate) enum Command {
 
 impl ExtraCommand for Command {
     async fn execute(self) -> Result<u8, FatalError> {
-        let Self::CheckRelease { release, timeout, until_complete, credentials } = self;
+        let Self::CheckRelease { release, timeout: Period(timeout), until_complete, credentials } = self;
         let api = ManagementAccess { url: None, credentials }.connect()?;
         let health = HealthClient::new(REQUEST_TIMEOUT)?;
 

@@ -34,23 +34,23 @@ pub(crate) struct JoinCommand {
 }
 
 impl JoinCommand {
-    /// Creates a token that expires after `lifetime`. `client` is an administrator of the cluster
-    /// that the node joins.
-    pub(crate) async fn create(client: kube::Client, lifetime: Duration) -> Result<Self> {
+    /// Creates a token that expires after `lifetime`, and also returns that time. `client` is an
+    /// administrator of the cluster that the node joins.
+    pub(crate) async fn create(client: kube::Client, lifetime: Duration) -> Result<(Self, OffsetDateTime)> {
         let Discovery { address, pins, bundle } = discover(&cluster_info(&client).await?).context(
             "ConfigMap kube-public/cluster-info has no valid address and CA; cluster-bootstrap \
              repairs it within a minute",
         )?;
 
-        let expiry = expiry_after(lifetime).context("--ttl is too long")?;
+        let expires = OffsetDateTime::now_utc().checked_add(lifetime.try_into()?).context("--ttl is too long")?;
         // Kubernetes prescribes these lengths for the two parts of a bootstrap token.
         let id = random_text(6);
         let secret = random_text(16);
-        let token = token_secret(&id, &secret, &expiry);
+        let token = token_secret(&id, &secret, &expires.format(&Rfc3339)?);
 
         let secrets: Api<Secret> = Api::namespaced(client, "kube-system");
         request("create the token in kube-system", secrets.create(&PostParams::default(), &token)).await?;
-        Ok(Self { address, token: format!("{id}.{secret}"), pins, bundle })
+        Ok((Self { address, token: format!("{id}.{secret}"), pins, bundle }, expires))
     }
 
     /// Returns a command that sets the kubelet's keepalive and runs `kubeadm join`. It includes the secret
@@ -123,12 +123,6 @@ fn token_secret(id: &str, secret: &str, expiry: &str) -> Secret {
         string_data: Some(data.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
         ..Secret::default()
     }
-}
-
-/// Returns the time after `lifetime` in RFC 3339, or `None` if that cannot be represented.
-fn expiry_after(lifetime: Duration) -> Option<String> {
-    let expiry = OffsetDateTime::now_utc().checked_add(lifetime.try_into().ok()?)?;
-    expiry.format(&Rfc3339).ok()
 }
 
 /// Returns a line of shell that makes the kubelet notice a dead API server, unless the machine has its

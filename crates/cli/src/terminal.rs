@@ -1,8 +1,9 @@
-//! The filter for all output of the commands, which can include a tenant's text.
+//! The output of the commands, which is filtered because it can include a tenant's text.
 
 use std::io::{self, Write};
 
-use base_telemetry::printable;
+use base_telemetry::{print_stderr, printable};
+use time::OffsetDateTime;
 
 /// A writer that makes text [`printable`]. Each write must consist of whole characters.
 ///
@@ -21,6 +22,11 @@ impl<W: Write> Write for Printable<W> {
 
 pub(crate) fn stdout() -> impl Write {
     Printable(io::stdout())
+}
+
+/// Says on stderr when a new `credential` expires. Every command that creates one calls this.
+pub(crate) fn report_expiry(credential: &str, expires: OffsetDateTime) {
+    print_stderr(&format!("pilothouse: {credential} expires at {}", humantime::format_rfc3339_seconds(expires.into())));
 }
 
 #[cfg(test)]

@@ -180,6 +180,8 @@ invalid:
   etcd.quota: [99Mi, 1.5Gi]
   etcd.updateSettleTime: [7s]
   etcd.lostVolumeTimeout: [never]
+  backup.retention: [6m]
+  certificateAuthority.rotation.encryptionKeyRetention: [6m]
   etcd.defragmentation.minFreePercent: [0, 100]
   etcd.defragmentation.settleTime: [5s]
   etcd.supervision.maxCrashes: [0]

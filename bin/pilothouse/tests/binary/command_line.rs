@@ -319,6 +319,9 @@ fn a_dry_run_prints_the_merged_values_and_saves_nothing() {
 #[test]
 fn kubeconfig_and_diagnose_reject_what_they_cannot_do() {
     assert!(rejection(&["kubeconfig", "--ttl", "5m"], 2).contains("at least 10m"));
+    for command in ["kubeconfig", "join-command"] {
+        assert!(rejection(&[command, "--ttl", "30M"], 2).contains("such as 90s, 1h30m or 7d"));
+    }
     assert!(rejection(&["kubeconfig", "--ttl", "8h", "--path"], 2).contains("--path"));
     assert!(rejection(&["kubeconfig", "--ttl=8h", "--person=system:admin"], 2).contains("ASCII letters"));
     // These kubeconfigs have a fixed user, so the name would be lost.

@@ -567,7 +567,7 @@ pub(crate) struct DownArguments {
 }
 
 fn kubeconfig_ttl(text: &str) -> Result<Duration> {
-    let duration = humantime::parse_duration(text)?;
+    let duration = positive_duration(text)?;
     anyhow::ensure!(duration >= MIN_TTL, "Kubernetes signs certificates for at least 10m");
     Ok(duration)
 }

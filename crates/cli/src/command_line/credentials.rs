@@ -9,6 +9,7 @@ use super::output::{print, print_error, print_line};
 use crate::commands::Target;
 use crate::join::JoinCommand;
 use crate::local;
+use crate::terminal::report_expiry;
 
 /// Prints a new short-lived or emergency kubeconfig, the stored admin kubeconfig, or its path.
 pub(super) async fn kubeconfig(
@@ -18,9 +19,9 @@ pub(super) async fn kubeconfig(
     let text = match ttl {
         Some(ttl) => {
             let administrator = target.administrator().await?;
-            report_expiry(administrator.short_lived_kubeconfig(ttl, person.as_ref()).await?)
+            report_kubeconfig(administrator.short_lived_kubeconfig(ttl, person.as_ref()).await?)
         }
-        None if emergency => report_expiry(target.emergency_kubeconfig().await?),
+        None if emergency => report_kubeconfig(target.emergency_kubeconfig().await?),
         // `--path` conflicts with `--release`, and the origin of a local kubeconfig is its path.
         None if path => target.kubeconfig().await?.origin + "\n",
         None => target.kubeconfig().await?.text,
@@ -28,12 +29,9 @@ pub(super) async fn kubeconfig(
     print(text.as_bytes()).map(|_| SUCCESS)
 }
 
-/// Reports on stderr when a kubeconfig expires, and returns its text.
-fn report_expiry((text, expires): (String, OffsetDateTime)) -> String {
-    print_error(format_args!(
-        "the kubeconfig expires at {}",
-        humantime::format_rfc3339_seconds(expires.into())
-    ));
+/// Reports when a kubeconfig expires, and returns its text.
+fn report_kubeconfig((text, expires): (String, OffsetDateTime)) -> String {
+    report_expiry("the kubeconfig", expires);
     text
 }
 
@@ -50,7 +48,8 @@ pub(super) async fn join_command(JoinArguments { ttl, refresh, plane }: JoinArgu
     }
 
     let administrator = target.administrator().await?;
-    let command = JoinCommand::create(administrator.client(), ttl).await?;
+    let (command, expires) = JoinCommand::create(administrator.client(), ttl).await?;
+    report_expiry("the token", expires);
     if command.is_internal() {
         print_error(format_args!(
             "{} is reachable only inside the management cluster; for other nodes, set \

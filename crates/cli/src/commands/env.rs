@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 use crate::commands::target::{Target, management_kubectl};
 use crate::local::{read_manifest, shell_exports, shell_quote, state_root};
 use crate::status::{Access, KubeconfigSource};
+use crate::terminal::report_expiry;
 
 /// The first of the 4096 local ports for `kubectl port-forward`.
 const FIRST_PORT: u16 = 12_000;
@@ -57,10 +58,11 @@ impl Target {
 
         // The kubeconfig is newly rendered instead of copied from the release's Secret, because an
         // edited Secret could make kubectl run a program.
-        let (kubeconfig, _expires) = administrator.short_lived_kubeconfig(ttl, person).await?;
+        let (kubeconfig, expires) = administrator.short_lived_kubeconfig(ttl, person).await?;
         create_private_directory(&directory)?;
         write_kubeconfig(&path, &kubeconfig, &management.source)?;
 
+        report_expiry("the kubeconfig", expires);
         print_stderr(&format!(
             "kubectl and helm will use the hosted cluster {}. When the kubeconfig expires, run this \
              command again.\n\

@@ -12,13 +12,14 @@ use base_names::Component;
 use pki_authority::authn::{Caller, RegistryError};
 use pki_certificates::kubeconfig::{CredentialPaths, portable_key};
 use pki_certificates::{Authority, AuthorityClient, Profile, SubjectAltName, identities};
-use time::OffsetDateTime;
+use time::{OffsetDateTime, PrimitiveDateTime};
 
 use crate::local::cluster_name::ClusterName;
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::plan::Plan;
 use crate::local::ports::PortUse;
 use crate::local::state_directory::read_manifest;
+use crate::terminal::report_expiry;
 
 /// How long the token for the certificate requests is valid. Issuing three certificates takes about
 /// a second, and the token is revoked afterward.
@@ -110,7 +111,7 @@ pub(crate) async fn node_credentials(
     let issued = issue_certificates(&client, &caller.instance).await;
     // The token is revoked whether or not the certificates were issued.
     enrollment.revoke()?;
-    let mut contents = issued?;
+    let Issued { files: mut contents, expires } = issued?;
 
     let bundle = base_fs::read_limited(&paths.trust().join(Authority::Cluster.bundle()), MAX_BUNDLE_BYTES)?;
     contents.push((node_files::CLUSTER_AUTHORITY.to_owned(), bundle));
@@ -122,7 +123,9 @@ pub(crate) async fn node_credentials(
     };
     contents.extend(kubeconfigs(name, &server, &caller.instance));
 
-    Ok(replace_directory(&request.output, &contents)?)
+    replace_directory(&request.output, &contents)?;
+    report_expiry("the first of the certificates", expires);
+    Ok(())
 }
 
 /// Revokes a caller and removes its token on drop, so that an interrupt also cleans up.
@@ -204,10 +207,18 @@ pub(crate) fn authority_url(plan: &Plan) -> String {
     format!("https://{}", authority.unwrap_or_default())
 }
 
-/// Requests the node's three certificates. Returns the name and content of each certificate and key
-/// file.
-async fn issue_certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(String, Vec<u8>)>> {
+/// A node's certificates and keys.
+struct Issued {
+    /// The name and content of each file.
+    files: Vec<(String, Vec<u8>)>,
+    /// The earliest end of a certificate's validity.
+    expires: OffsetDateTime,
+}
+
+/// Requests the node's three certificates.
+async fn issue_certificates(client: &AuthorityClient, node: &str) -> Result<Issued> {
     let mut contents = Vec::new();
+    let mut expires = PrimitiveDateTime::MAX.assume_utc();
     for (profile, files) in [
         (Profile::NodeClient, KUBELET_CLIENT),
         (Profile::NodeServing, KUBELET_SERVING),
@@ -218,10 +229,11 @@ async fn issue_certificates(client: &AuthorityClient, node: &str) -> Result<Vec<
                 "cannot get the {profile} certificate for {node}; check that the control plane is running"
             )
         })?;
+        expires = expires.min(leaf.not_after);
         contents.push((files.certificate.to_owned(), leaf.certificate_pem.into_bytes()));
         contents.push((files.key.to_owned(), portable_key(leaf.key_pem.as_bytes())));
     }
-    Ok(contents)
+    Ok(Issued { files: contents, expires })
 }
 
 /// Returns the file name and content of the kubeconfigs for the kubelet and for kube-proxy.

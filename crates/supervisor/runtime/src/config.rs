@@ -30,6 +30,6 @@ pub use consent::{AcceptedChanges, Loss, Protection};
 pub use document::Document;
 pub use error::{ConfigError, ensure, parse, required};
 pub use node_gates::NodeGates;
-pub use scalars::{Bytes, CertificateName, HostPort, InvalidScalar, Period, Text};
+pub use scalars::{Bytes, CertificateName, HostPort, InvalidScalar, Period, Retention, Text};
 pub use scope::{ETCD_CLIENT, Scope, key_scopes};
 pub use typed::{Config, Section};

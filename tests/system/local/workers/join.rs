@@ -276,6 +276,7 @@ async fn in_own_network() -> bool {
 async fn join_command(plane: &LocalPlane, ttl: &str) -> String {
     let (code, command, error) = plane.command(&["join-command", "--ttl", ttl]).await;
     assert_eq!(code, 0, "{error}{:#?}", plane.instances().await);
+    assert!(error.contains("the token expires at 20"), "{error}");
     command[command.find("kubeadm join").unwrap()..].to_owned()
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
+use supervisor_runtime::config::Period;
 
 use crate::commands::Target;
 use crate::download::{Download, Mirror, Release};
@@ -161,7 +162,7 @@ pub(super) fn own_directory() -> Option<PathBuf> {
 }
 
 pub(super) fn positive_duration(text: &str) -> Result<Duration> {
-    let duration = humantime::parse_duration(text)?;
+    let Period(duration) = text.parse()?;
     anyhow::ensure!(!duration.is_zero(), "the duration must be greater than zero");
     Ok(duration)
 }

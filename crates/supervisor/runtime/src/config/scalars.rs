@@ -106,12 +106,37 @@ impl Period {
     }
 }
 
+/// Values and the flags of Pilothouse's commands share this parser, so a duration means the same in both.
+impl FromStr for Period {
+    type Err = InvalidScalar;
+
+    fn from_str(text: &str) -> Result<Self, InvalidScalar> {
+        Self::parse(text).ok_or(InvalidScalar("a duration with a unit, in whole seconds, such as 90s, 1h30m or 7d"))
+    }
+}
+
 impl TryFrom<serde_json::Value> for Period {
     type Error = InvalidScalar;
 
     fn try_from(value: serde_json::Value) -> Result<Self, InvalidScalar> {
-        let expected = InvalidScalar("a duration with a unit, in whole seconds, such as 90s, 1h30m or 7d");
-        value.as_str().and_then(Self::parse).ok_or(expected)
+        value.as_str().unwrap_or_default().parse()
+    }
+}
+
+/// A [`Period`] for which something is kept. Minutes alone are rejected, because `6m` is meant as months.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "serde_json::Value")]
+pub struct Retention(pub Duration);
+
+impl TryFrom<serde_json::Value> for Retention {
+    type Error = InvalidScalar;
+
+    fn try_from(value: serde_json::Value) -> Result<Self, InvalidScalar> {
+        let minutes = value.as_str().and_then(|text| text.strip_suffix('m')?.parse::<u64>().ok());
+        if minutes.is_some_and(|minutes| minutes > 0) {
+            return Err(InvalidScalar("days or hours, such as 180d or 12h, because m means minutes"));
+        }
+        Period::try_from(value).map(|period| Self(period.0))
     }
 }
 

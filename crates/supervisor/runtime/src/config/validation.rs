@@ -301,7 +301,7 @@ fn check_nodes(Config { nodes, addons, .. }: &Config) -> Checked {
 }
 
 fn check_backup(Config { backup, restore, .. }: &Config) -> Checked {
-    positive(backup.retention, "backup.retention")?;
+    positive(Period(backup.retention.0), "backup.retention")?;
     positive(backup.base_interval, "backup.baseInterval")?;
     positive(backup.verify_interval, "backup.verifyInterval")?;
     positive(backup.max_upload_delay, "backup.maxUploadDelay")?;

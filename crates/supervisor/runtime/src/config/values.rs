@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::config::error::ConfigError;
-use crate::config::scalars::{Bytes, CertificateName, Period, Text};
+use crate::config::scalars::{Bytes, CertificateName, Period, Retention, Text};
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -178,7 +178,7 @@ pub struct Rotation {
     pub service_account_key_notice: Option<Period>,
     pub service_account_key_overlap: Period,
     pub encryption_key: u64,
-    pub encryption_key_retention: Option<Period>,
+    pub encryption_key_retention: Option<Retention>,
     pub certificate_authorities: u64,
     pub certificate_authority_overlap: Period,
     pub admin_kubeconfig: u64,
@@ -207,7 +207,7 @@ pub struct Backup {
     pub credentials_directory: Option<PathBuf>,
     pub ca_bundle: Option<String>,
     pub ca_file: Option<PathBuf>,
-    pub retention: Period,
+    pub retention: Retention,
     pub base_interval: Period,
     pub verify_interval: Period,
     #[serde(deserialize_with = "crate::config::scalars::short_period")]

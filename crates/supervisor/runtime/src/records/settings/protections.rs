@@ -11,7 +11,7 @@ use time::OffsetDateTime;
 use super::format::{RecordedProtection, RecordedSettings};
 use super::rules::RejectedChange;
 use crate::config::Protection::{Enabled, Seconds};
-use crate::config::{Config, Loss, Period, Protection};
+use crate::config::{Config, Loss, Protection, Retention};
 
 pub(super) const KEEP_STATE: &str = "keepStateOnUninstall";
 pub(super) const BACKUP_RETENTION: &str = "backup.retention";
@@ -164,7 +164,7 @@ impl RecordedSettings {
 
         let rotation = &mut enforced.certificate_authority.rotation;
         if removed.contains_key(KEY_RETENTION) {
-            rotation.encryption_key_retention = Some(Period(self.recorded_retention(KEY_RETENTION)));
+            rotation.encryption_key_retention = Some(Retention(self.recorded_retention(KEY_RETENTION)));
         }
         rotation.admin_kubeconfig =
             rotation.admin_kubeconfig.max(self.admin_kubeconfig.unwrap_or(FIRST_ADMIN_KUBECONFIG));
@@ -266,7 +266,7 @@ mod tests {
                 let now = NOW + time::Duration::seconds(step * REVERT_PERIOD);
                 let time = Duration::from_hours(hours);
                 values.backup.retention = Period(time);
-                values.certificate_authority.rotation.encryption_key_retention = Some(Period(time));
+                values.certificate_authority.rotation.encryption_key_retention = Some(Retention(time));
                 values.keep_state_on_uninstall = keeps;
                 if consents {
                     let entries: Vec<_> = record.removed_protections(&values, now).values().map(entry).collect();
