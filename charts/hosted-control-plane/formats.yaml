@@ -124,11 +124,17 @@ registry:
   pattern: "[^/:]+ (:[0-9]+)? (/[^:@]*)?"
 
 # Backups.
+# The URL becomes an argument of a Pod, so it has no option that could hold a credential.
+storeOption:
+  pattern: >-
+    (endpoint | region | virtual_hosted_style_request | checksum_algorithm | server_side_encryption |
+    sse_kms_key_id | base_url | account_name) = [^&?@#]*
 store:
   expected: >-
     s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX?account_name=NAME or an absolute path.
     Give an S3 server as ?endpoint=URL, and credentials in credentialsSecret
-  pattern: (s3|gs|az)://[^/?@:]+([/?].*)? | (file://)?/.*
+  pattern: (s3|gs|az)://[^/?@:]+ (/[^?#]*)? (\? <storeOption>? (&<storeOption>?)*)? | (file://)?/.*
+  except: .*\?.*%(40|3[Ff]).*
 recipient:
   expected: an age public key, which starts with age1. Use the output of `age-keygen -y FILE`
   pattern: age1[a-z0-9]{58,}

@@ -7,6 +7,7 @@ mod cached;
 mod files;
 mod kubernetes;
 mod rustls_configuration;
+mod without_secrets;
 
 pub use cached::CachedClient;
 pub use files::{TlsError, TlsFiles, TlsMaterial};
@@ -19,3 +20,4 @@ pub use rustls_configuration::{
     client_configuration, http_client, http_client_for_address, install_provider, is_certificate_rejection,
     server_configuration, unverified_probe_client, verify_server,
 };
+pub use without_secrets::{MalformedPem, without_secrets};

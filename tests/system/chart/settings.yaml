@@ -240,6 +240,10 @@ invalid:
     - {backup.recipients: *recipients}
     - {backup.credentialsSecret: store}
     - {backup.recipients: *recipients, backup.url: "s3://user:password@bucket"}
+    - {backup.recipients: *recipients, backup.url: "s3://bucket?endpoint=https://user:password@s3.example"}
+    - {backup.recipients: *recipients, backup.url: "s3://bucket?endpoint=https://user:password%40s3.example"}
+    - {backup.recipients: *recipients, backup.url: "s3://bucket?region=a&secret_access_key=password"}
+    - {backup.recipients: *recipients, backup.url: "az://container?account_name=a&sig=password"}
   backup.recipients:
     - {backup.url: "s3://backups"}
     - {backup.url: "s3://backups", backup.recipients: [age1]}

@@ -20,6 +20,8 @@ use crate::store::store_url::{Location, Provider};
 
 /// Largest credential, in bytes. A Google service account key has about 2 KiB.
 const MAX_CREDENTIAL_SIZE: u64 = 64 * 1024;
+/// No provider issues a shorter secret.
+const MIN_SECRET_LENGTH: usize = 8;
 
 /// How to reach a store.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,13 +54,15 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Open
             return Err(OpenError::NoDirectory);
         }
         Location::Directory(path) => {
-            let directory = LocalFileSystem::new_with_prefix(path).map_err(OpenError::Provider)?;
+            let directory = LocalFileSystem::new_with_prefix(path);
+            let directory = directory.map_err(|error| OpenError::Provider(error.to_string()))?;
             return Ok(Arc::new(directory.with_fsync(true)));
         }
         Location::Bucket { provider, bucket, prefix, options } => (provider, bucket, prefix, options),
     };
 
-    let mut settings = config.credentials.as_deref().map(read_credentials).transpose()?.unwrap_or_default();
+    let credentials = config.credentials.as_deref().map(read_credentials).transpose()?.unwrap_or_default();
+    let mut settings = credentials.clone();
     for (name, value) in options {
         // `AWS_ENDPOINT_URL_S3` would otherwise take precedence over the URL.
         let name = if *provider == Provider::S3 && name == "endpoint" { "aws_endpoint_url_s3" } else { name };
@@ -82,28 +86,42 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Open
     }
 
     // The bucket is set last, because a Secret may name another one.
-    match provider {
+    let store = match provider {
         Provider::S3 => {
             // Objects are deleted one at a time, and some servers lack `DeleteObjects`.
             let builder = configure!(AmazonS3Builder::from_env()).with_disable_bulk_delete(true);
-            prefixed(with_s3_bucket(builder, bucket)?.build(), prefix)
+            with_s3_bucket(builder, bucket)?.build().map(|store| prefixed(store, prefix))
         }
-        Provider::Google => prefixed(
-            configure!(GoogleCloudStorageBuilder::from_env()).with_bucket_name(bucket).build(),
-            prefix,
-        ),
-        Provider::Azure => prefixed(
-            configure!(MicrosoftAzureBuilder::from_env()).with_container_name(bucket).build(),
-            prefix,
-        ),
-    }
+        Provider::Google => {
+            let builder = configure!(GoogleCloudStorageBuilder::from_env());
+            builder.with_bucket_name(bucket).build().map(|store| prefixed(store, prefix))
+        }
+        Provider::Azure => {
+            let builder = configure!(MicrosoftAzureBuilder::from_env());
+            builder.with_container_name(bucket).build().map(|store| prefixed(store, prefix))
+        }
+    };
+    store.map_err(|error| OpenError::Provider(without_credentials(error.to_string(), credentials)))
 }
 
-fn prefixed(
-    store: object_store::Result<impl ObjectStore>,
-    prefix: &str,
-) -> Result<Arc<dyn ObjectStore>, OpenError> {
-    Ok(Arc::new(PrefixStore::new(store.map_err(OpenError::Provider)?, prefix)))
+fn prefixed(store: impl ObjectStore, prefix: &str) -> Arc<dyn ObjectStore> {
+    Arc::new(PrefixStore::new(store, prefix))
+}
+
+/// Replaces each credential in `message` with its name. `object_store` quotes one that it cannot use, such
+/// as a key that was given in the place of its path.
+fn without_credentials(mut message: String, from_files: Vec<(String, String)>) -> String {
+    let variables = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    for (name, value) in from_files.into_iter().chain(variables) {
+        let is_credential = ["KEY", "SECRET", "TOKEN", "CREDENTIALS", "SERVICE_ACCOUNT"]
+            .iter()
+            .any(|word| name.to_ascii_uppercase().contains(word));
+        // A short value would also match parts of the message.
+        if is_credential && value.len() >= MIN_SECRET_LENGTH {
+            message = message.replace(&value, &format!("the value of {name}"));
+        }
+    }
+    message
 }
 
 /// Sets the bucket, and adds it to a custom endpoint if necessary. For virtual-hosted requests,

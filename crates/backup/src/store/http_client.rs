@@ -34,7 +34,7 @@ impl Client {
         if let Some(path) = ca_file {
             certificates = CertificateDer::pem_file_iter(path)
                 .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-                .map_err(|error| OpenError::ReadCaFile(path.to_owned(), error))?;
+                .map_err(|error| OpenError::ReadCaFile(path.to_owned(), error.into()))?;
             if certificates.is_empty() {
                 return Err(OpenError::EmptyCaFile(path.to_owned()));
             }

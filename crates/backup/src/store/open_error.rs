@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 
 use base_fs::FileError;
+use net::tls::MalformedPem;
 use rustls::client::VerifierBuilderError;
-use rustls_pki_types::pem;
 
 /// The directory, the credentials or the CA file cannot be used. The caller adds the store's URL.
 #[derive(Debug, thiserror::Error)]
@@ -25,7 +25,7 @@ pub(crate) enum OpenError {
     #[error("virtual_hosted_style_request needs an endpoint with a DNS name; use one, or remove the option")]
     NoVirtualHost,
     #[error("cannot read {}", .0.display())]
-    ReadCaFile(PathBuf, #[source] pem::Error),
+    ReadCaFile(PathBuf, #[source] MalformedPem),
     #[error("{} contains no PEM certificate", .0.display())]
     EmptyCaFile(PathBuf),
     #[error("the CA file contains no valid certificate")]
@@ -34,7 +34,7 @@ pub(crate) enum OpenError {
     Verifier(#[from] VerifierBuilderError),
     #[error(transparent)]
     HttpClient(#[from] reqwest::Error),
-    /// The cause is not a `source`, because the messages of `object_store` include their causes.
+    /// The message of `object_store`, which includes its causes.
     #[error("{0}")]
-    Provider(object_store::Error),
+    Provider(String),
 }

@@ -534,3 +534,16 @@ fn every_provider_opens_with_its_credentials_and_rejects_others() {
         assert!(error.contains("PASSWORD is not a credential") && !error.contains("hunter2"), "{error}");
     }
 }
+
+#[test]
+fn a_key_in_the_place_of_its_path_is_not_quoted() {
+    net::tls::install_provider();
+    let directory = tempfile::tempdir().unwrap();
+    let key = r#"{"type": "service_account", "private_key": "planted"}"#;
+    std::fs::write(directory.path().join("GOOGLE_SERVICE_ACCOUNT"), key).unwrap();
+
+    let credentials = Some(directory.path().to_owned());
+    let config = StoreConfig { url: "gs://bucket".parse().unwrap(), credentials, ca_file: None };
+    let message = Store::open(&config).unwrap_err().to_string();
+    assert!(message.contains("GOOGLE_SERVICE_ACCOUNT") && !message.contains("planted"), "{message}");
+}

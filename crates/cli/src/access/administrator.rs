@@ -8,6 +8,7 @@ use base_names::{Component, ReleaseObjects, ports};
 use k8s_openapi::api::core::v1::Secret;
 use kube::config::{AuthInfo, Config, Kubeconfig};
 use kube::{Api, Client};
+use net::tls::without_secrets;
 use pki_certificates::kubeconfig::embedded_certificates;
 use pki_certificates::{CertificateInfo, bundle_certificates};
 
@@ -140,7 +141,8 @@ impl Administrator {
         configuration.root_cert = Some(authorities);
         configuration.auth_info = identity.credentials.clone();
 
-        let client = Client::try_from(configuration).map_err(|error| failed(describe_kube_error(&error)))?;
+        let client = Client::try_from(configuration).map_err(|it| without_secrets(it, &identity.credentials));
+        let client = client.map_err(|error| failed(describe_kube_error(&error)))?;
         Ok(Self { client: net::tls::limit_responses(client), identity, timeout, _forward: forward })
     }
 }

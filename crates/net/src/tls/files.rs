@@ -44,7 +44,7 @@ pub enum TlsError {
         /// "certificate" or "private key".
         wanted: &'static str,
         #[source]
-        source: rustls_pki_types::pem::Error,
+        source: crate::tls::without_secrets::MalformedPem,
     },
     /// rustls rejects the certificate, the key or the trust bundle.
     #[error("{origin} cannot be used for TLS")]

@@ -1,6 +1,7 @@
 //! Kubernetes clients with an explicit server, explicit credentials and short timeouts.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base_names::timings::Keepalive;
@@ -16,6 +17,7 @@ use rustls_pki_types::pem::PemObject as _;
 
 use crate::tls::files::{TlsError, TlsFiles, read};
 use crate::tls::rustls_configuration::install_provider;
+use crate::tls::without_secrets::{request_error, without_secrets};
 
 /// The largest response that is read into memory. A tenant decides what a hosted cluster returns, and
 /// parsed JSON can take 90 times the size of its text.
@@ -128,7 +130,7 @@ fn root_certificates(authority: &Path) -> Result<Vec<Vec<u8>>, TlsError> {
         .map_err(|source| TlsError::Pem {
             origin: authority.display().to_string(),
             wanted: "certificate",
-            source,
+            source: source.into(),
         })
 }
 
@@ -189,8 +191,10 @@ where
     C::Error: Into<tower::BoxError>,
 {
     install_provider();
-    let authentication = configuration.auth_layer()?;
-    let mut connector = TimeoutConnector::new(configuration.rustls_https_connector_with_connector(tcp)?);
+    let user = Arc::new(configuration.auth_info.clone());
+    let authentication = configuration.auth_layer().map_err(|error| without_secrets(error, &user))?;
+    let tls = configuration.rustls_https_connector_with_connector(tcp);
+    let mut connector = TimeoutConnector::new(tls.map_err(|error| without_secrets(error, &user))?);
     connector.set_connect_timeout(configuration.connect_timeout);
     connector.set_read_timeout(configuration.read_timeout);
     connector.set_write_timeout(configuration.write_timeout);
@@ -198,6 +202,7 @@ where
 
     let client: HttpClient<_, Body> = HttpClient::builder(TokioExecutor::new()).build(connector);
     let service = tower::ServiceBuilder::new()
+        .map_err(move |error| request_error(error, &user))
         .layer(configuration.base_uri_layer())
         .option_layer(authentication)
         .layer(configuration.extra_headers_layer()?)

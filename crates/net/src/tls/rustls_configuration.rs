@@ -10,6 +10,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 
 use crate::tls::files::{TlsError, TlsFiles, read};
+use crate::tls::without_secrets::MalformedPem;
 
 /// Installs aws-lc-rs as the process's crypto provider. Call this in `main` before any use of TLS.
 pub fn install_provider() {
@@ -157,14 +158,14 @@ fn http_client_builder(
 /// Parses all certificates in `pem`. Fails if there is none, so the result is never empty.
 fn certificates(pem: &[u8], origin: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let failed = |source| TlsError::Pem { origin: origin.to_owned(), wanted: "certificate", source };
-    let found: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(failed)?;
-    if found.is_empty() { Err(failed(rustls_pki_types::pem::Error::NoItemsFound)) } else { Ok(found) }
+    let found: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|error| failed(error.into()))?;
+    if found.is_empty() { Err(failed(MalformedPem::NoSection)) } else { Ok(found) }
 }
 
 fn private_key(pem: &[u8], origin: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
     PrivateKeyDer::from_pem_slice(pem).map_err(|source| TlsError::Pem {
         origin: origin.to_owned(),
         wanted: "private key",
-        source,
+        source: source.into(),
     })
 }

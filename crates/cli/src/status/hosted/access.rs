@@ -14,7 +14,7 @@ use hyper_util::client::proxy::matcher::Matcher;
 use kube::Client;
 use kube::client::ConfigExt as _;
 use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
-use net::tls::{client_with_connector, client_with_keepalive};
+use net::tls::{client_with_connector, client_with_keepalive, without_secrets};
 
 use crate::status::hosted::error::HostedError;
 use crate::status::hosted::proxy;
@@ -175,7 +175,7 @@ impl<R> Access<R> {
         // Report failures at once. kube would silently retry 429, 503 and 504.
         configuration.default_retry = false;
 
-        let server = configuration.cluster_url.to_string();
+        let server = without_password(&configuration.cluster_url);
         let namespace = match &self.namespace {
             Some(namespace) => namespace.to_string(),
             None => configuration.default_namespace.clone(),
@@ -211,7 +211,7 @@ impl<R> Access<R> {
             KubeconfigError::ReadConfig(source, path) if source.kind() == std::io::ErrorKind::NotFound => {
                 HostedError::NoKubeconfig { path }.into()
             }
-            error => self.unusable(error.to_string()),
+            error => self.unusable(describe_kubeconfig_error(&error)),
         })?;
 
         kubeconfig.current_context = stored_context.or(kubeconfig.current_context);
@@ -220,7 +220,7 @@ impl<R> Access<R> {
         let context = self.context.clone().or_else(|| kubeconfig.current_context.clone());
         let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
         let configuration = Config::from_custom_kubeconfig(kubeconfig, &options).await;
-        let configuration = configuration.map_err(|error| self.unusable(error.to_string()))?;
+        let configuration = configuration.map_err(|error| self.unusable(describe_kubeconfig_error(&error)))?;
         let source = KubeconfigSource { files, context: options.context };
         Ok(SelectedContext { configuration, proxy, source })
     }
@@ -261,7 +261,8 @@ fn proxied_client(configuration: &Config, url: &str) -> Result<kube::Result<Clie
 
     match proxy.uri().scheme_str() {
         Some("http" | "https") => {
-            Ok(configuration.rustls_https_connector_with_connector(tcp).and_then(|tcp| {
+            let tls = configuration.rustls_https_connector_with_connector(tcp);
+            Ok(tls.map_err(|error| without_secrets(error, &configuration.auth_info)).and_then(|tcp| {
                 let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
                 if let Some(header) = proxy.basic_auth() {
                     tunnel = tunnel.with_auth(header.clone());
@@ -294,6 +295,30 @@ fn read_listed(list: &OsStr) -> Result<Kubeconfig, KubeconfigError> {
         return Kubeconfig::read_from(std::env::split_paths(list).next().unwrap_or_default());
     }
     existing.try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?))
+}
+
+/// Formats the error of a kubeconfig without quoting its text, which holds tokens and keys.
+fn describe_kubeconfig_error(error: &KubeconfigError) -> String {
+    match error {
+        KubeconfigError::Parse(cause) => match cause.location() {
+            Some(place) => format!("line {} is not valid YAML, or does not belong in a kubeconfig", place.line()),
+            None => "it is not a valid kubeconfig".to_owned(),
+        },
+        KubeconfigError::ReadConfig(cause, _) if cause.kind() == std::io::ErrorKind::InvalidFilename => {
+            "its path is too long, and may be the content of a kubeconfig; save that in a file".to_owned()
+        }
+        KubeconfigError::ParseCertificates(_) => "its certificate authority is not valid PEM".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+/// Formats the URL of a server without the user name and password that it may have.
+fn without_password(url: &http::Uri) -> String {
+    let text = url.to_string();
+    match url.authority().and_then(|authority| authority.as_str().rsplit_once('@')) {
+        Some((user, _host)) => text.replacen(&format!("{user}@"), "", 1),
+        None => text,
+    }
 }
 
 /// Formats a kube error without the causes that it would repeat.

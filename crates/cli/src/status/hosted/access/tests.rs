@@ -98,3 +98,52 @@ fn names_cannot_inject_paths_or_selectors() {
         assert!(name.parse::<ObjectName>().is_err(), "{name}");
     }
 }
+
+/// Returns the error for a kubeconfig with this `user`, whether it comes from connecting or from a request.
+async fn error_with_user(user: &str) -> String {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("kubeconfig");
+    let text = format!(
+        "current-context: a\ncontexts: [{{name: a, context: {{cluster: a, user: a}}}}]\n\
+         clusters: [{{name: a, cluster: {{server: 'https://me:planted@127.0.0.1:1'}}}}]\n\
+         users:\n- name: a\n  user:\n{}\n",
+        user.replace("DIRECTORY", directory.path().to_str().unwrap())
+    );
+    base_fs::write_private(&path, text.as_bytes()).unwrap();
+
+    match access(&path).connect().await {
+        Ok(Connection { client, server, .. }) => {
+            format!("{server}: {}", describe(&client.apiserver_version().await.unwrap_err()))
+        }
+        Err(error) => base_telemetry::error_chain(&*error),
+    }
+}
+
+fn plugin(script: &str) -> String {
+    let exec = serde_json::json!({
+        "apiVersion": "client.authentication.k8s.io/v1", "interactiveMode": "Never", "command": "sh",
+        "args": ["-c", script, "--client-secret=planted"], "env": [{"name": "SECRET", "value": "planted"}],
+    });
+    format!("    exec: {exec}")
+}
+
+#[tokio::test]
+async fn no_error_quotes_a_secret_of_the_kubeconfig() {
+    let expired = r#"{"status": {"token": "planted", "expirationTimestamp": "2020-01-01T00:00:00Z"}}"#;
+    let works_once = format!("test ! -e DIRECTORY/ran && touch DIRECTORY/ran && echo '{expired}'");
+    let one_line = "-----BEGIN EC PRIVATE KEY----- planted -----END EC PRIVATE KEY-----";
+    let key = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, one_line);
+
+    for (user, cause) in [
+        (plugin("echo $SECRET; echo no browser >&2; exit 3"), "plugin sh has failed with exit status: 3: no browser"),
+        (plugin("echo status: $SECRET"), "plugin sh has printed no valid credential"),
+        (plugin(&works_once), "plugin sh has failed"),
+        ("\ttoken: planted".to_owned(), "line 7"),
+        ("    exec: planted".to_owned(), "line 7"),
+        (format!("    client-key-data: {key}\n    client-certificate-data: {key}"), "lost its line breaks"),
+        ("    token: planted".to_owned(), "https://127.0.0.1:1"),
+    ] {
+        let message = error_with_user(&user).await;
+        assert!(message.contains(cause) && !message.contains("planted"), "{user}: {message}");
+    }
+}
