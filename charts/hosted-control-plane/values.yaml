@@ -490,10 +490,9 @@ scheduler:
   resources:
     requests: {cpu: 50m, memory: 176Mi}
     limits: {memory: 512Mi}
-  # -- Additional arguments for kube-scheduler, each written as `--flag=value`. If you pass
-  # `--config`, the file must set `clientConnection.kubeconfig` to
-  # `/run/pilothouse/configuration/kubeconfig`. Also set `qps: 100` and `burst: 200` there, or the
-  # scheduler uses upstream's lower rate limit.
+  # -- Additional arguments for kube-scheduler, each written as `--flag=value`. The supervisor completes a
+  # `--config` file: it sets the kubeconfig, and adds the rate limits and `delayCacheUntilActive: true`
+  # unless the file has them.
   extraArgs: []
   # -- Additional environment variables, in the format of a container spec.
   extraEnv: []

@@ -373,12 +373,11 @@ async fn a_whole_control_plane_runs_on_files() {
         controllers.push(controller);
     }
 
-    // With this field, a standby never fills its caches.
+    // The supervisor adds the kubeconfig. The standby is ready although it never fills its caches.
     let configuration = json!({
         "apiVersion": "kubescheduler.config.k8s.io/v1",
         "kind": "KubeSchedulerConfiguration",
-        "clientConnection": {"kubeconfig": machine.path("standby-run/configuration/kubeconfig")},
-        "delayCacheUntilActive": true,
+        "profiles": [{"schedulerName": "default-scheduler"}, {"schedulerName": "batch"}],
     });
     machine.mount("profile", &TlsSecret::default().with("config.json", &configuration.to_string()));
     let lease = async || {

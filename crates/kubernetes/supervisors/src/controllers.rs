@@ -15,6 +15,7 @@ mod leadership;
 mod lease;
 pub(crate) mod proxy;
 mod restore;
+mod scheduler;
 mod scheduler_configuration;
 mod shutdown;
 mod standby;

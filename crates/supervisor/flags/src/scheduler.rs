@@ -1,5 +1,4 @@
-//! The command line of kube-scheduler. A user's `--config` file must also set the client
-//! connection.
+//! The command line of kube-scheduler.
 
 use crate::KubernetesVersion;
 use crate::argument::{ArgumentError, Rules};
@@ -25,7 +24,7 @@ pub fn kube_scheduler(
     user: &[String],
 ) -> Result<Vec<String>, ArgumentError> {
     let mut arguments = flags.common.arguments();
-    // kube-scheduler ignores both flags if the user passes `--config`.
+    // The supervisor copies both flags into the `--config` file, next to which kube-scheduler ignores them.
     arguments
         .set("kube-api-qps", leader_elected::CLIENT_QPS)
         .set("kube-api-burst", leader_elected::CLIENT_BURST);

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -35,10 +36,9 @@ use crate::controllers::leadership::Leadership;
 use crate::controllers::lease::LeaderLease;
 use crate::controllers::proxy::{ApiServerBackends, DISCONNECT_AFTER};
 use crate::controllers::restore::RestoreDetector;
-use crate::controllers::scheduler_configuration::{self, SchedulerConfiguration};
 use crate::controllers::shutdown::no_api_server_remains;
 use crate::controllers::standby::Standby;
-use crate::controllers::{ControllerConfiguration, Kind};
+use crate::controllers::{ControllerConfiguration, Kind, scheduler};
 use crate::{memory, rejection};
 
 /// Longest time that releasing the Lease may delay a start or a shutdown. An unreleased Lease
@@ -61,8 +61,10 @@ pub struct Controller {
     supervisors: ApiServerSupervisors,
     probes: Probes,
     denied_list: DeniedList,
-    /// The configuration file of the current child, if it is a scheduler.
-    scheduler: Cell<SchedulerConfiguration>,
+    /// Whether the current child is a scheduler that fills its caches only as the leader.
+    delays_caches: Cell<bool>,
+    /// Whether a child has been prepared before. Only the first one needs a preflight.
+    has_prepared: Cell<bool>,
     leadership: Rc<Leadership>,
     /// The task that warns when the child is near its memory limit.
     _memory: tokio_util::task::AbortOnDropHandle<()>,
@@ -77,6 +79,14 @@ struct ValidatedCommand {
     arguments: Vec<String>,
     /// `None` for a cloud provider's binary.
     version: Option<KubernetesVersion>,
+}
+
+/// Whether a scheduler needs its caches to be ready.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Caches {
+    Required,
+    /// It is a standby, which fills them only when it leads.
+    Delayed,
 }
 
 impl SupervisedComponent for ControllerConfiguration {
@@ -142,7 +152,8 @@ impl Controller {
             binary: UpstreamBinary::new(context.child.program.clone()),
             probes: Probes::new(kind, &base, &bundle),
             denied_list: DeniedList::default(),
-            scheduler: Cell::default(),
+            delays_caches: Cell::default(),
+            has_prepared: Cell::default(),
             _memory: {
                 let identity = identity.clone();
                 let largest_resources = async || None;
@@ -159,8 +170,7 @@ impl Controller {
         })
     }
 
-    /// Renders and validates the arguments. For a scheduler, it also loads the configuration file
-    /// that they name.
+    /// Renders and validates the arguments.
     async fn prepare_command(&self) -> Result<ValidatedCommand, PrepareError> {
         let extra_arguments = &self.context.child.extra_arguments;
         let render = |version| self.configuration.argv(version, &self.context.paths, extra_arguments);
@@ -177,11 +187,55 @@ impl Controller {
             .binary
             .validate(self.context.config.emulated_version(), render, extra_arguments, &Silent)
             .await?;
-        if self.configuration.kind == Kind::Scheduler {
-            let kubeconfig = self.context.paths.configuration(KUBECONFIG);
-            self.scheduler.set(scheduler_configuration::read(&argv, &kubeconfig)?);
-        }
         Ok(ValidatedCommand { arguments: argv, version: Some(version) })
+    }
+
+    /// Writes the scheduler's configuration file, and adds it to `command`.
+    ///
+    /// A standby is ready without caches. If they could never be filled, a rollout would replace every
+    /// working scheduler. A scheduler that starts next to a leader therefore fills them once beforehand.
+    async fn prepare_scheduler(
+        &self,
+        command: &mut ChildCommand,
+        progress: &dyn Progress,
+    ) -> Result<(), PrepareError> {
+        let paths = &self.context.paths;
+        let configuration = scheduler::configuration(&command.arguments, &paths.configuration(KUBECONFIG))?;
+        self.delays_caches.set(configuration.delays_caches());
+
+        if configuration.delays_caches() && self.leadership.has_seen_another_leader() && !self.has_prepared.get() {
+            let trial = configuration.for_preflight(&format!("preflight-{:x}", rand::random::<u64>()));
+            let file = self.write_file(scheduler::PREFLIGHT_CONFIGURATION, &trial.to_json(), progress).await?;
+            let readiness = async || self.probe(Caches::Required).await.ready;
+            scheduler::preflight(command.clone(), &file, readiness, progress).await;
+
+            self.forget_child();
+            wait_for_port(self.configuration.listen_address(), progress).await?;
+        }
+
+        let file = self.write_file(scheduler::CONFIGURATION, &configuration.to_json(), progress).await?;
+        scheduler::use_file(&mut command.arguments, &file);
+        Ok(())
+    }
+
+    /// Forgets what the probes have found out about the last process.
+    fn forget_child(&self) {
+        self.probes.reset();
+        self.denied_list.reset(&self.context.registry);
+    }
+
+    /// Probes the process at the component's port, and looks for a denied list if its caches stay empty.
+    async fn probe(&self, caches: Caches) -> Health {
+        let (mut health, ()) = tokio::join!(self.probes.poll(), self.search_denied_list());
+
+        if health.ready.passed() || (self.probes.is_unsynced() && caches == Caches::Delayed) {
+            self.denied_list.reset(&self.context.registry);
+            health.ready = ProbeOutcome::Passed;
+        } else if self.probes.is_unsynced() {
+            self.denied_list.record_unsynced();
+            health.ready = self.denied_list.readiness_while_unsynced();
+        }
+        health
     }
 
     fn ready_api_server(&self) -> ReadyApiServer<'_> {
@@ -260,7 +314,6 @@ impl Controller {
     }
 
     async fn write_kubeconfig(&self, progress: &dyn Progress) -> Result<(), PrepareError> {
-        let path = self.context.paths.configuration(KUBECONFIG);
         let credentials = CredentialPaths {
             certificate_authority: &self.identity.authority,
             client_certificate: &self.identity.certificate,
@@ -270,13 +323,19 @@ impl Controller {
         let server = Server { url: &url, name: self.api_server.server_name() };
         let rendered =
             render_with_files("hosted", server, self.configuration.kind.client().name(), &credentials);
+        self.write_file(KUBECONFIG, &rendered, progress).await.map(drop)
+    }
 
-        let write = || write_private(&path, rendered.as_bytes());
+    /// Writes a file for the child, and returns its path.
+    async fn write_file(&self, name: &str, text: &str, progress: &dyn Progress) -> Result<PathBuf, PrepareError> {
+        let path = self.context.paths.configuration(name);
+        let write = || write_private(&path, text.as_bytes());
         retry_while_disk_full(progress, write, FileError::is_disk_full).await.map_err(|error| PrepareError {
-            what: "cannot write the kubeconfig".to_owned(),
+            what: format!("cannot write the {name}"),
             remedy: "make the runtime directory writable for this user".to_owned(),
             source: Some(Box::new(error)),
-        })
+        })?;
+        Ok(path)
     }
 }
 
@@ -305,8 +364,7 @@ fn start_proxy(
 
 impl Supervised for Controller {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
-        self.probes.reset();
-        self.denied_list.reset(&self.context.registry);
+        self.forget_child();
 
         if let Some(settings) = &self.settings {
             let Context { config, child, .. } = &self.context;
@@ -334,10 +392,16 @@ impl Supervised for Controller {
         }
         wait_for_port(self.configuration.listen_address(), progress).await?;
 
-        let environment = self.environment();
+        let program = self.context.child.program.clone();
+        let mut command = ChildCommand { program, arguments, environment: self.environment() };
+        if self.configuration.kind == Kind::Scheduler {
+            Box::pin(self.prepare_scheduler(&mut command, progress)).await?;
+        }
+        self.has_prepared.set(true);
+
         // The new child starts with empty caches, so an earlier restore does not concern it.
         self.leadership.restore.set(RestoreDetector::Unseen);
-        Ok(ChildCommand { program: self.context.child.program.clone(), arguments, environment })
+        Ok(command)
     }
 
     async fn health(&self) -> Health {
@@ -345,20 +409,10 @@ impl Supervised for Controller {
             self.context.restart_requester.request("etcd was restored, so the child's caches are stale");
         }
 
-        let registry = &self.context.registry;
-        let (mut health, (), ()) =
-            tokio::join!(self.probes.poll(), self.restart_if_locked_out(), self.search_denied_list());
-        registry.failure(rejection::CHECK, self.probes.rejection());
-
-        // A standby that fills its caches only as the leader never passes /readyz.
-        let needs_no_caches = self.scheduler.get().delay_cache_until_active && self.leadership.is_standby();
-        if health.ready.passed() || (self.probes.is_unsynced() && needs_no_caches) {
-            self.denied_list.reset(registry);
-            health.ready = ProbeOutcome::Passed;
-        } else if self.probes.is_unsynced() {
-            self.denied_list.record_unsynced();
-            health.ready = self.denied_list.readiness_while_unsynced();
-        }
+        let is_delayed = self.delays_caches.get() && self.leadership.is_standby();
+        let caches = if is_delayed { Caches::Delayed } else { Caches::Required };
+        let (health, ()) = tokio::join!(self.probe(caches), self.restart_if_locked_out());
+        self.context.registry.failure(rejection::CHECK, self.probes.rejection());
         health
     }
 

@@ -36,6 +36,8 @@ pub(crate) struct Leadership {
     /// The hostname that identifies the child, if it is unique to this instance.
     hostname: Option<String>,
     renewals: Cell<RenewalTracker>,
+    /// Whether a holder other than this instance's child has been seen, or one that may be another.
+    has_seen_another_leader: Cell<bool>,
     /// The origin of the times in `renewals`.
     created: Instant,
     /// Whether etcd was restored under the current child.
@@ -64,6 +66,7 @@ impl Leadership {
             registry,
             hostname,
             renewals: Cell::default(),
+            has_seen_another_leader: Cell::default(),
             created: Instant::now(),
             restore: Cell::default(),
         }
@@ -114,9 +117,13 @@ impl Leadership {
         Some(pause.max(shortest_pause))
     }
 
-    /// Returns whether the child is not known to lead.
+    /// Returns whether another replica has led, and the child is not known to have taken over.
     pub(crate) fn is_standby(&self) -> bool {
-        self.registry.signals().leader != Some(true)
+        self.has_seen_another_leader() && self.registry.signals().leader != Some(true)
+    }
+
+    pub(crate) fn has_seen_another_leader(&self) -> bool {
+        self.has_seen_another_leader.get()
     }
 
     /// Returns whether the current child runs and leads, and the restore detector has seen a
@@ -189,6 +196,9 @@ impl Leadership {
             // The replicas may share this hostname, so the Lease does not identify the leader.
             (None, Some(_)) => None,
         };
+        if holder.is_some_and(|holder| !self.hostname.as_ref().is_some_and(|own| is_held_by_host(holder, own))) {
+            self.has_seen_another_leader.set(true);
+        }
         self.registry.signal(|it| it.leader = leader);
         self.registry.detail("leaseHolder", holder.unwrap_or_default());
     }

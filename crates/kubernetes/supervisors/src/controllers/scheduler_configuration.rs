@@ -1,75 +1,131 @@
-//! Reads the parts of kube-scheduler's `--config` file that decide whether it can become ready.
+//! Builds kube-scheduler's `--config` file from the operator's own file and the flags
+//! (`docs/design/supervisors.md#standby-schedulers`). No I/O.
 
-use std::path::Path;
+use serde_json::{Value, json};
+use supervisor_flags::Flag;
+use supervisor_runtime::config::Document;
 
-use base_fs::read_limited;
-use supervisor_runtime::lifecycle::PrepareError;
+const DELAY_CACHE: &str = "delayCacheUntilActive";
 
-/// Largest file that is checked, in bytes. Typical profiles need a few KiB.
-const MAX_FILE_SIZE: u64 = 1024 * 1024;
+/// The flags that kube-scheduler ignores once it has `--config`, with the fields that replace them.
+const FIELDS_OF_FLAGS: [(&str, &str); 5] = [
+    ("kube-api-qps", "clientConnection.qps"),
+    ("kube-api-burst", "clientConnection.burst"),
+    ("kube-api-content-type", "clientConnection.contentType"),
+    ("profiling", "enableProfiling"),
+    ("contention-profiling", "enableContentionProfiling"),
+];
 
-/// The fields of a `KubeSchedulerConfiguration` that the supervisor needs.
-#[derive(Debug, Clone, Copy, Default, serde::Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct SchedulerConfiguration {
-    /// Whether only the leader fills its caches. A standby then never passes /readyz.
-    pub(crate) delay_cache_until_active: bool,
-}
+/// A `KubeSchedulerConfiguration`.
+#[derive(Debug, Clone)]
+pub(crate) struct SchedulerConfiguration(Document);
 
-/// Reads the `--config` file in `argv`, if there is one.
-///
-/// Fails unless the file names `kubeconfig`. With `--config`, kube-scheduler ignores
-/// `--kubeconfig`, and would connect to the management cluster.
-pub(crate) fn read(argv: &[String], kubeconfig: &Path) -> Result<SchedulerConfiguration, PrepareError> {
-    // The last occurrence of a flag wins.
-    let Some(file) = argv.iter().rev().find_map(|argument| argument.strip_prefix("--config=")) else {
-        return Ok(SchedulerConfiguration::default());
-    };
-    // The scheduler gives the best error for an unreadable or invalid file.
-    let Ok(content) = read_limited(Path::new(file), MAX_FILE_SIZE) else {
-        return Ok(SchedulerConfiguration::default());
-    };
+impl SchedulerConfiguration {
+    /// Completes the operator's file, which may be empty. Its fields win over `flags`, as they do upstream.
+    pub(crate) fn new(own: Document, flags: &[Flag], kubeconfig: &str) -> Self {
+        let mut fields = Document::default();
+        fields.set("apiVersion", "kubescheduler.config.k8s.io/v1");
+        fields.set("kind", "KubeSchedulerConfiguration");
+        // A standby's caches can lose track of a DRA device, which it would allocate again as the leader.
+        fields.set(DELAY_CACHE, true);
+        for (flag, field) in FIELDS_OF_FLAGS {
+            if let Some(given) = flags.iter().rfind(|it| it.name == flag) {
+                fields.set(field, typed(given, field));
+            }
+        }
 
-    parse(file, &String::from_utf8_lossy(&content), &kubeconfig.display().to_string())
-}
-
-/// Parses the `content` of `file`. Fails if the path `kubeconfig` appears nowhere in it.
-fn parse(file: &str, content: &str, kubeconfig: &str) -> Result<SchedulerConfiguration, PrepareError> {
-    if content.contains(kubeconfig) {
-        // An invalid file gets the defaults here, and the scheduler rejects it with its own error.
-        return Ok(serde_saphyr::from_str(content).unwrap_or_default());
+        fields.merge(own);
+        // With any other kubeconfig, or none, the scheduler would connect to the management cluster.
+        fields.set("clientConnection.kubeconfig", kubeconfig);
+        Self(fields)
     }
-    Err(PrepareError {
-        what: format!("{file} does not set the kubeconfig that kube-scheduler needs"),
-        remedy: format!("add `clientConnection: {{kubeconfig: {kubeconfig}}}` to it"),
-        source: None,
-    })
+
+    /// Whether only the leader fills its caches. A standby then never passes /readyz.
+    pub(crate) fn delays_caches(&self) -> bool {
+        self.0.get(DELAY_CACHE) == Some(&Value::Bool(true))
+    }
+
+    /// Returns a configuration that fills the same caches at once, and schedules nothing. No Pod may have
+    /// a scheduler name that starts with `prefix`.
+    pub(crate) fn for_preflight(&self, prefix: &str) -> Self {
+        let own = self.0.get("profiles").and_then(Value::as_array);
+        let mut profiles = own.cloned().unwrap_or_default();
+        if profiles.is_empty() {
+            profiles.push(json!({}));
+        }
+        for (index, profile) in profiles.iter_mut().filter_map(Value::as_object_mut).enumerate() {
+            profile.insert("schedulerName".to_owned(), format!("{prefix}-{index}").into());
+        }
+
+        let mut fields = self.0.clone();
+        fields.set("profiles", profiles);
+        fields.set(DELAY_CACHE, false);
+        Self(fields)
+    }
+
+    pub(crate) fn to_json(&self) -> String {
+        format!("{:#}\n", json!(self.0))
+    }
+}
+
+/// Returns a flag's value in the type of `field`. The scheduler has already accepted the flag.
+fn typed(flag: &Flag, field: &str) -> Value {
+    let Some(text) = &flag.value else { return true.into() };
+    if field.starts_with("enable") {
+        // Go also takes 1, t, T, TRUE and True.
+        return text.starts_with(['1', 't', 'T']).into();
+    }
+    text.parse::<serde_json::Number>().map_or_else(|_| text.as_str().into(), Value::Number)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn completed(own: &str, flags: &str) -> SchedulerConfiguration {
+        let flags: Vec<_> = flags.split_whitespace().map(str::to_owned).collect();
+        let flags = supervisor_flags::parse_flags(&flags).unwrap();
+        SchedulerConfiguration::new(Document::parse(own, "own").unwrap(), &flags, "/run/kubeconfig")
+    }
+
     #[test]
-    fn a_configuration_without_the_kubeconfig_is_rejected() {
-        let with = |connection: &str| {
-            let content = format!("kind: KubeSchedulerConfiguration\nclientConnection:\n  {connection}\n");
-            parse("/profiles.yaml", &content, "/run/kubeconfig")
-        };
+    fn the_flags_keep_their_effect() {
+        let flags = "--kube-api-qps=100 --kube-api-qps=7.5 --kube-api-burst=200 --profiling=False \
+                     --contention-profiling --kube-api-content-type=application/json";
+        let expected = json!({
+            "apiVersion": "kubescheduler.config.k8s.io/v1",
+            "kind": "KubeSchedulerConfiguration",
+            "clientConnection":
+                {"kubeconfig": "/run/kubeconfig", "qps": 7.5, "burst": 200, "contentType": "application/json"},
+            "delayCacheUntilActive": true,
+            "enableProfiling": false,
+            "enableContentionProfiling": true,
+        });
+        assert_eq!(json!(completed("", flags).0), expected);
+    }
 
-        assert!(!with("kubeconfig: /run/kubeconfig").unwrap().delay_cache_until_active);
-        assert!(
-            with("kubeconfig: /run/kubeconfig\ndelayCacheUntilActive: true")
-                .unwrap()
-                .delay_cache_until_active
-        );
+    #[test]
+    fn the_operators_file_wins_except_for_the_kubeconfig() {
+        let own = "clientConnection: {kubeconfig: /etc/kubernetes/scheduler.conf, qps: 50}\nparallelism: 4";
+        let configuration = completed(own, "--kube-api-qps=100 --kube-api-burst=200");
 
-        for elsewhere in ["qps: 50", "kubeconfig: \"\""] {
-            assert_eq!(
-                with(elsewhere).unwrap_err().to_string(),
-                "/profiles.yaml does not set the kubeconfig that kube-scheduler needs; \
-                 add `clientConnection: {kubeconfig: /run/kubeconfig}` to it"
-            );
+        let connection = json!({"kubeconfig": "/run/kubeconfig", "qps": 50, "burst": 200});
+        assert_eq!(configuration.0.get("clientConnection"), Some(&connection));
+        assert_eq!(configuration.0.get("parallelism"), Some(&json!(4)));
+        assert!(configuration.delays_caches());
+        assert!(!completed("delayCacheUntilActive: false", "").delays_caches());
+    }
+
+    #[test]
+    fn a_preflight_has_no_profile_that_a_pod_could_name() {
+        let own = "profiles: [{schedulerName: default-scheduler, percentageOfNodesToScore: 5}, {schedulerName: b}]";
+        for (own, profiles) in [
+            ("", json!([{"schedulerName": "x-0"}])),
+            (own, json!([{"schedulerName": "x-0", "percentageOfNodesToScore": 5}, {"schedulerName": "x-1"}])),
+        ] {
+            let preflight = completed(own, "").for_preflight("x");
+            assert_eq!(preflight.0.get("profiles"), Some(&profiles));
+            assert!(!preflight.delays_caches());
         }
     }
 }
