@@ -709,8 +709,8 @@ nodes:
   # wait, and nodes that still use the old CA lose access.
   # Changing it: `false` can finish a running CA rotation.
   delayCARotation: true
-  # -- Longest time to keep Nodes ready while all of them have lost the API, or its address fails, so
-  # that their Pods keep serving. `0s` turns the guard off.
+  # -- Longest time to keep Nodes ready while most of them send no heartbeats and the API's address
+  # fails, so that their Pods keep serving. `0s` turns the guard off.
   outageGuard: 30m
 
 # Add-ons that run on the hosted cluster's nodes. Disabling an add-on deletes its objects.

@@ -30,6 +30,8 @@ metadata: {name: demo}
 spec:
   clusterName: demo
   replicas: 0
+  # Replace one failed machine at a time, and wait for its successor.
+  remediation: {maxInFlight: 1}
   selector:
     matchLabels: {pool: demo}
   template:

@@ -90,7 +90,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} nodes stopped sending heartbeats together. They probably cannot reach the API."
+          summary: "{{ $value }} nodes stopped sending heartbeats together, and the API's address has failed."
       # The excluded reasons have their own alerts.
       - alert: PilothouseDegraded
         expr: >-

@@ -147,8 +147,8 @@ pub enum Reason {
     BackupAmbiguous,
     /// Another server responds at a host name of the control plane.
     HostNameTaken,
-    /// Most nodes have stopped sending heartbeats. They can still be `Ready` because of the outage
-    /// guard, or because the control plane is asleep.
+    /// Most nodes have stopped sending heartbeats, while the API's address fails or the control plane is
+    /// asleep. Their Nodes can still be `Ready`.
     NodesUnreachable,
     /// No konnectivity agent is ready, and a new one must pass a fail-closed webhook that needs an agent.
     WebhookBlocksTunnel,

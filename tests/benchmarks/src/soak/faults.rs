@@ -74,12 +74,12 @@ pub(super) async fn apply(workers: &Workers<'_>, trial: &Trial) -> Result<()> {
             }
 
             sleep(WORKER_OUTAGE).await;
-            let taints = workers.until(&["get", "nodes", "--output=jsonpath={..taints}"]).await;
             for worker in &workers.machines {
                 worker.reconnect_to_api().await?;
             }
 
-            ensure!(taints.trim().is_empty(), "the workers were tainted: {taints}");
+            // The cut is in the workers' network, so Kubernetes has marked them as unready.
+            workers.until(&["wait", "nodes", "--all", "--for=condition=Ready", "--timeout=5s"]).await;
         }
         Trial::LargeCsrs => {
             let restarts =

@@ -5,6 +5,7 @@ use std::time::Duration;
 use base_names::Component;
 use base_process::Spawn;
 use futures_util::future::try_join_all;
+use management_cluster::HOSTED_API;
 use net::health::{NodeOutage, Reason};
 use test_harness::hosted::samples::{PORT, Samples};
 use test_harness::hosted::{TestNodes, WORKER_TIMEOUT, Workers, with_workers};
@@ -18,7 +19,7 @@ const CUT: Duration = Duration::from_secs(420);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: takes ten minutes"]
-async fn workloads_serve_while_all_workers_are_cut_off() {
+async fn workloads_serve_while_the_address_of_the_api_fails() {
     let nodes = TestNodes::own("cut", |it| it.nodes = 1).await;
     with_workers(&nodes, &["apiServer.replicas=1", "konnectivity.replicas=1"], async |workers| {
         workers.join_all().await;
@@ -36,6 +37,15 @@ async fn workloads_serve_while_all_workers_are_cut_off() {
         let before = readiness(workers).await;
         until_listed(workers, 0, "Ready 2/2 Off").await;
 
+        let nft = async |rules: &str| nodes.cluster.node_exec(1, "nft", [rules]).await.unwrap();
+        // The address fails for the control plane's Pods too. The test itself connects from outside.
+        nft(&format!(
+            "add table ip address; add chain ip address cut {{ type filter hook prerouting priority raw; }}; \
+             add rule ip address cut iifname != eth0 ip daddr {} tcp dport {} drop",
+            HOSTED_API.ip(),
+            HOSTED_API.port()
+        ))
+        .await;
         try_join_all(workers.machines.iter().map(async |it| it.cut_off_from_api().await)).await.unwrap();
         let (cut, mut checks) = (Instant::now(), interval(Duration::from_secs(15)));
         until_guarded(workers, Some(2)).await;
@@ -55,6 +65,7 @@ async fn workloads_serve_while_all_workers_are_cut_off() {
         while checks.tick().await < cut + CUT {
             assert_eq!(readiness(workers).await, before, "after {:?}", cut.elapsed());
         }
+        nft("delete table ip address").await;
         try_join_all(workers.machines.iter().map(async |it| it.reconnect_to_api().await)).await.unwrap();
         until_guarded(workers, None).await;
         workers.until_add_ons_ready().await;

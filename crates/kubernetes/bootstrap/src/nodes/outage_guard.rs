@@ -1,4 +1,4 @@
-//! Keeps Nodes ready while they cannot reach the API (`docs/design/nodes.md#outage-guard`).
+//! Keeps Nodes ready while the API's address fails (`docs/design/nodes.md#outage-guard`).
 //!
 //! The node controller only checks that a Lease's `renewTime` grows. The guard adds one microsecond,
 //! so the Lease still shows the last real heartbeat.
@@ -31,9 +31,6 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/le
 /// `RENEW_TIME/SECONDS`: how long the Lease has been guarded. It is void once a kubelet has changed
 /// `renewTime`. It keeps a restart of this process from extending the guard.
 const GUARDED_FOR: &str = "pilothouse.io/guarded-for";
-/// Tells the next process that a probe of the API's address has succeeded. It is void with
-/// [`GUARDED_FOR`].
-const ADDRESS_WORKED: &str = "pilothouse.io/address-worked";
 /// Timeout of a probe, and of the changes to taints in one poll. Neither may delay the renewals much.
 const SIDE_TASK_TIMEOUT: Duration = Duration::from_secs(4);
 /// How often the nodes' Leases are read. The guard starts at most 30 s into an outage, and the node
@@ -153,11 +150,14 @@ impl Guard<'_> {
         let was_guarding = self.is_guarding;
         let mut listed = if was_guarding { Ok(()) } else { self.refresh_nodes(client).await };
 
+        self.planner.observe_ready(&self.ready);
+        self.probe_address().await;
+
         let (outage, renewals) = self.planner.plan(&self.ready, self.support.settings.nodes.outage_guard.0);
         let nodes = outage.map_or(0, |it| it.guarded);
         self.is_guarding = nodes > 0;
         if self.is_guarding && !was_guarding {
-            tracing::warn!(nodes, "most nodes stopped sending heartbeats; keeping them ready");
+            tracing::warn!(nodes, "most nodes stopped sending heartbeats, and the API's address fails; keeping them ready");
         } else if was_guarding && !self.is_guarding {
             tracing::info!(outage_continues = outage.is_some(), "stopped keeping nodes ready");
         }
@@ -174,7 +174,6 @@ impl Guard<'_> {
 
         // The next poll continues after a timeout.
         let _ = timeout(SIDE_TASK_TIMEOUT, self.update_taints(client)).await;
-        self.probe_address().await;
 
         written?;
         listed?;
@@ -190,6 +189,10 @@ impl Guard<'_> {
 
         let mut addresses = self.shared.node_addresses.borrow().clone();
         if addresses.is_empty() {
+            // Without any address, nothing could show a fault on our side.
+            if !self.support.join.is_configured() {
+                return;
+            }
             addresses.extend(self.support.join.address().ok().flatten());
         }
 
@@ -284,7 +287,7 @@ impl Guard<'_> {
 async fn list_leases(client: &Client) -> Result<BTreeMap<String, Lease>, PollError> {
     let paths = ["metadata.name", "metadata.resourceVersion", "spec.renewTime", "spec.leaseDurationSeconds"];
     let fields = Projection::new(&paths, 8192)
-        .with_fields_of(&json!({"metadata": {"annotations": {GUARDED_FOR: "", ADDRESS_WORKED: ""}}}));
+        .with_fields_of(&json!({"metadata": {"annotations": {GUARDED_FOR: ""}}}));
 
     let mut leases = BTreeMap::new();
     let mut add = |object: Projected| {
@@ -316,8 +319,6 @@ fn parse(object: &Projected, now: Timestamp) -> Option<Lease> {
         age: now.duration_since(renewed).try_into().unwrap_or_default(),
         duration: Duration::from_secs(object.value["spec"]["leaseDurationSeconds"].as_u64()?),
         guarded_for: Duration::from_secs(guarded_for.unwrap_or_default().into()),
-        address_worked: guarded_for.is_some()
-            && object.value["metadata"]["annotations"][ADDRESS_WORKED] == "true",
     })
 }
 
@@ -341,10 +342,7 @@ async fn renew(client: &Client, name: &str, lease: &Lease) -> Result<(), Request
         "metadata": {
             // Never overwrite a heartbeat.
             "resourceVersion": lease.resource_version.to_string(),
-            "annotations": {
-                GUARDED_FOR: format!("{renewed}/{}", lease.guarded_for.as_secs()),
-                ADDRESS_WORKED: lease.address_worked.then_some("true"),
-            },
+            "annotations": {GUARDED_FOR: format!("{renewed}/{}", lease.guarded_for.as_secs())},
         },
         "spec": { "renewTime": MicroTime(renewed) },
     });

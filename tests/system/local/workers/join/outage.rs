@@ -5,13 +5,18 @@ use serde_json::json;
 use test_harness::{LocalPlane, SMALLEST, client, with_slow_polling};
 
 use super::objects::{create, get, until_field};
-use super::{TIMEOUT, restart_with};
+use super::{ADDRESS, NETWORK, TIMEOUT, in_own_network, restart_with};
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_guard_holds_after_a_start_during_the_outage_and_then_ends() {
-    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &["--set=nodes.outageGuard=0s"]].concat()).await;
+    if !in_own_network().await {
+        return;
+    }
+    // Nothing listens at this address.
+    let values = format!("--set=nodes.outageGuard=0s,nodes.joinAddress={ADDRESS}:7443");
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, &[&values]].concat()).await;
     let admin = &client(&plane.kubeconfig()).await;
     for name in ["a", "b"] {
         let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});

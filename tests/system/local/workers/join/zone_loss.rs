@@ -1,7 +1,8 @@
-//! Two of three nodes stop sending heartbeats. The kubelets and the load balancer are fakes.
+//! Most or all nodes stop sending heartbeats. The kubelets and the load balancer are fakes.
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
@@ -21,30 +22,56 @@ const SURVIVOR: &str = "b-1";
 const LOAD_BALANCER_PORT: u16 = 7443;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_zone_leaves_its_services_within_twice_the_time_of_kubernetes() {
+async fn kubernetes_alone_handles_dead_nodes_and_a_cut_in_their_network() {
     if !in_own_network().await {
         return;
     }
-    let guarded = with_slow_polling(Box::pin(lose_zone(&[]))).await;
-    let unguarded = with_slow_polling(Box::pin(lose_zone(&["--set=nodes.outageGuard=0s"]))).await;
-    println!("dead Pods left the Service after {guarded:.0?}, and after {unguarded:.0?} without the guard");
-    assert!(guarded <= 2 * unguarded);
-}
-
-/// Returns the time from the zone's last heartbeat until its Pods have left their Service.
-async fn lose_zone(arguments: &[&str]) -> Duration {
-    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, arguments].concat()).await;
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK].concat()).await;
     let admin = &client(&plane.kubeconfig()).await;
+    let all = &[ZONE[0], ZONE[1], SURVIVOR];
+
     let (zone, survivor) = start_nodes(admin).await;
     drop(zone);
-    heartbeat(admin, &ZONE).await;
-    let lost = Instant::now();
-    until_ready_endpoints(admin, 1).await;
-    let took = lost.elapsed();
+    until_kubernetes_has_decided(admin, &ZONE, 1).await;
     assert_new_pods_avoid_the_zone(admin).await;
-    drop(survivor);
-    plane.stop().await;
-    took
+
+    let zone = fake_kubelets(admin, &ZONE);
+    report_ready(admin, &ZONE).await;
+    drop((zone, survivor));
+    until_kubernetes_has_decided(admin, all, 0).await;
+
+    let _kubelets = fake_kubelets(admin, all);
+    report_ready(admin, all).await;
+    for node in all {
+        until_field(admin, &format!("/api/v1/nodes/{node}"), "/spec/taints", Value::Null).await;
+        assert_eq!(get(admin, &format!("{PODS}/{node}")).await["metadata"]["deletionTimestamp"], Value::Null);
+    }
+}
+
+/// Sends the last heartbeat of the `silent` nodes, and waits until only `left` Pods serve. Fails if anything
+/// writes to their Leases meanwhile.
+async fn until_kubernetes_has_decided(admin: &Client, silent: &[&str], left: usize) {
+    let versions = async || {
+        let leases = join_all(silent.iter().map(async |node| get(admin, &format!("{LEASES}/{node}")).await));
+        leases.await.iter().map(|lease| lease["metadata"]["resourceVersion"].clone()).collect::<Vec<_>>()
+    };
+    heartbeat(admin, silent).await;
+    let (before, lost) = (versions().await, Instant::now());
+
+    with_slow_polling(until_ready_endpoints(admin, left)).await;
+    println!("the Pods of {silent:?} left their Service after {:.0?}", lost.elapsed());
+    assert_eq!(versions().await, before);
+}
+
+/// Does what kubelets do when they have reconnected, and waits until all Pods serve.
+async fn report_ready(admin: &Client, nodes: &[&str]) {
+    let status = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+    heartbeat(admin, nodes).await;
+    for node in nodes {
+        patch(admin, &format!("/api/v1/nodes/{node}/status"), status.clone()).await;
+        patch(admin, &format!("{PODS}/{node}/status"), status.clone()).await;
+    }
+    until_ready_endpoints(admin, 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -58,7 +85,7 @@ async fn one_open_connection_does_not_end_the_guard_while_the_address_is_broken(
     let admin = &client(&plane.kubeconfig()).await;
     let ((zone, _survivor), ()) = tokio::join!(start_nodes(admin), forward_once(load_balancer, plane.port()));
     drop(zone);
-    // After a single renewal, the Nodes would be unready by then.
+    // Without the guard, the Nodes would be unready by then.
     with_slow_polling(eventually("the zone has been guarded for a minute", 2 * TIMEOUT, async || {
         let outage = plane.instance("cluster-bootstrap-0").await.signals.node_outage;
         outage

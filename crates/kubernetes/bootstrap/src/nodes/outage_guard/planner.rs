@@ -1,8 +1,7 @@
 //! Decides which Leases the outage guard renews. No I/O.
 //!
-//! When most nodes are unresponsive, each gets one renewal. More follow only while the nodes appear
-//! to be cut off: no node sends heartbeats, or the API's address has stopped accepting new
-//! connections.
+//! The guard needs evidence that the fault is on our side: most nodes are unresponsive, and the API's
+//! address accepts no new connection. Without that, it writes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,9 +17,6 @@ const MIN_PERCENT: usize = 60;
 /// (`docs/design/management-cluster.md#node-grace-period`), and that must not keep the zone's dead
 /// nodes ready for another minute.
 const RECOVERY: Duration = Duration::from_secs(60);
-/// The address is broken after this many failed probes in a row. A load balancer needs a few seconds to
-/// drop a dead backend.
-const MIN_FAILED_PROBES: u32 = 3;
 /// How often an address that has never worked is probed outside an outage.
 const PROBE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The smallest change of `renewTime` that counts as a heartbeat. A kubelet moves `renewTime` by
@@ -41,8 +37,6 @@ pub(super) struct Lease {
     pub(super) duration: Duration,
     /// How long any replica has guarded the node since its last heartbeat.
     pub(super) guarded_for: Duration,
-    /// Whether a replica that guarded the node had reached the API's address before.
-    pub(super) address_worked: bool,
 }
 
 /// A Node whose taint must be added or removed.
@@ -72,16 +66,32 @@ pub(super) struct Planner {
     recovery_left: Duration,
     /// Whether most nodes are unresponsive.
     is_outage: bool,
-    /// Whether a probe has ever succeeded. If not, the address may be unreachable only from here.
-    address_worked: bool,
-    failed_probes: u32,
+    address: Address,
+}
+
+/// What the probes have shown about the API's address.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Address {
+    #[default]
+    Unknown,
+    Works,
+    /// It has worked, and the last probe has failed.
+    Fails,
+    /// Every probe has failed, and most nodes have been unresponsive during each of them.
+    FailsFromStart,
+    /// It has never worked from here, and has failed while the nodes reached it. Failures prove nothing.
+    HiddenFromHere,
+}
+
+/// The ready Nodes, and how many of them are unresponsive.
+struct Counts {
+    all: usize,
+    lost: usize,
 }
 
 /// What one plan knows about all nodes together.
 struct Situation {
-    /// Whether most nodes are unresponsive.
-    is_outage: bool,
-    /// Whether the cause appears to be the way to the API, and not the nodes.
+    /// Whether most nodes are unresponsive, and the API's address fails.
     is_cut_off: bool,
     recovery_left: Duration,
 }
@@ -120,9 +130,6 @@ impl Tracked {
             limit
         } else if self.recorded >= RECOVERY {
             situation.recovery_left
-        } else if situation.is_outage && self.recorded.is_zero() {
-            // One renewal leaves time for the probes, and for the last connections to fail.
-            self.lease.duration
         } else {
             Duration::ZERO
         };
@@ -176,19 +183,40 @@ impl Planner {
         self.nodes.values().any(|node| !node.is_unresponsive())
     }
 
-    /// Whether to probe the API's address now. `since_probe` is the time since the last probe.
-    /// Without any heartbeat, the nodes count as cut off whatever a probe shows.
+    /// Takes the names of the Nodes that are ready. Call this after [`Self::observe`].
+    pub(super) fn observe_ready(&mut self, ready: &BTreeSet<String>) {
+        let Counts { all, lost } = self.count(ready);
+        self.is_outage = lost >= MIN_NODES && lost * 100 >= all * MIN_PERCENT;
+    }
+
+    fn count(&self, ready: &BTreeSet<String>) -> Counts {
+        Counts {
+            all: self.nodes.keys().filter(|name| ready.contains(*name)).count(),
+            lost: self.unresponsive().filter(|name| ready.contains(*name)).count(),
+        }
+    }
+
+    /// Whether to probe the API's address before the next plan. `since_probe` is the time since the last
+    /// probe.
     pub(super) fn needs_probe(&self, since_probe: Duration) -> bool {
-        // Failed probes count only if the address has worked before.
-        let needs_first_success = !self.address_worked && self.nodes.len() > MIN_NODES;
-        self.has_heartbeats()
-            && (self.is_outage || (needs_first_success && since_probe >= PROBE_RETRY_INTERVAL))
+        // While the nodes work, probes find out whether the address can be reached from here at all.
+        let has_never_worked = !matches!(self.address, Address::Works | Address::Fails);
+        let can_have_outage = self.has_heartbeats() && self.nodes.len() >= MIN_NODES;
+        let is_due = since_probe >= PROBE_RETRY_INTERVAL || self.address != Address::HiddenFromHere;
+        self.is_outage || (has_never_worked && can_have_outage && is_due)
     }
 
     /// Takes the result of a new connection to the API's address.
     pub(super) fn observe_probe(&mut self, succeeded: bool) {
-        self.address_worked |= succeeded;
-        self.failed_probes = if succeeded { 0 } else { self.failed_probes.saturating_add(1) };
+        self.address = match self.address {
+            _ if succeeded => Address::Works,
+            // The nodes reach the address, so it fails only from here.
+            Address::Unknown | Address::FailsFromStart if !self.is_outage => Address::HiddenFromHere,
+            Address::HiddenFromHere => Address::HiddenFromHere,
+            // A start during the outage, as after a move whose DNS record is still the old one.
+            Address::Unknown | Address::FailsFromStart => Address::FailsFromStart,
+            Address::Works | Address::Fails => Address::Fails,
+        };
     }
 
     /// Returns the changes to the `tainted` Nodes. A taint is added only while new Pods have a
@@ -219,27 +247,17 @@ impl Planner {
         ready: &BTreeSet<String>,
         limit: Duration,
     ) -> (Option<NodeOutage>, Vec<(&str, &Lease)>) {
-        let all = self.nodes.keys().filter(|name| ready.contains(*name)).count();
-        let lost = self.unresponsive().filter(|name| ready.contains(*name)).count();
-        self.is_outage = lost >= MIN_NODES && lost * 100 >= all * MIN_PERCENT;
+        let Counts { all, lost } = self.count(ready);
 
-        self.address_worked |=
-            self.nodes.iter().any(|(name, node)| node.lease.address_worked && ready.contains(name));
-        if !self.is_outage {
-            self.failed_probes = 0;
-        }
-
-        // A heartbeat can come over a connection that is older than the failure of the address.
-        let is_address_broken = self.address_worked && self.failed_probes >= MIN_FAILED_PROBES;
-        let is_cut_off = self.is_outage && (is_address_broken || !self.has_heartbeats());
+        // Some heartbeats can come over connections that are older than the failure of the address.
+        let is_cut_off = self.is_outage && matches!(self.address, Address::Fails | Address::FailsFromStart);
         if is_cut_off {
             self.recovery_left = RECOVERY;
         } else if lost == 0 {
             self.recovery_left = Duration::ZERO;
         }
 
-        let situation =
-            Situation { is_outage: self.is_outage, is_cut_off, recovery_left: self.recovery_left };
+        let situation = Situation { is_cut_off, recovery_left: self.recovery_left };
         let mut status = NodeOutage::default();
         let mut renewals = Vec::new();
         for (name, node) in self.nodes.iter_mut().filter(|(_, node)| node.is_unresponsive()) {
@@ -258,7 +276,6 @@ impl Planner {
                 node.since_renewal = Duration::ZERO;
                 // The Lease stores whole seconds, and 0 means that it is not guarded.
                 node.lease.guarded_for = node.lease.guarded_for.max(Duration::from_secs(1));
-                node.lease.address_worked = self.address_worked;
                 renewals.push((name.as_str(), &node.lease));
             }
         }
@@ -291,14 +308,9 @@ mod tests {
         cut: Range<u64>,
     }
 
-    /// Simulates the kubelets, the node controller and a guard that restarts at the second `restart`.
-    /// Returns when each node became unready, and the last status.
-    fn simulate(kubelets: &[Kubelet], restart: u64) -> (Vec<Option<u64>>, Option<NodeOutage>) {
-        simulate_with_address(kubelets, restart, &(0..0))
-    }
-
-    /// Like [`simulate`], but probes of the API's address fail during `broken`.
-    fn simulate_with_address(
+    /// Simulates the kubelets, the node controller and a guard that restarts at the second `restart`. Probes
+    /// of the API's address fail during `broken`. Returns when each node became unready, and the last status.
+    fn simulate(
         kubelets: &[Kubelet],
         restart: u64,
         broken: &Range<u64>,
@@ -325,15 +337,18 @@ mod tests {
                 planner
                     .observe((0..).map(|it: usize| it.to_string()).zip(leases.clone()).collect(), seconds(5));
                 let ready = (0..kubelets.len()).filter(|it| unready[*it].is_none()).map(|it| it.to_string());
+                let ready = ready.collect();
+                planner.observe_ready(&ready);
+                if planner.needs_probe(Duration::MAX) {
+                    planner.observe_probe(!broken.contains(&now));
+                }
+
                 let renewals;
-                (status, renewals) = planner.plan(&ready.collect(), seconds(LIMIT));
+                (status, renewals) = planner.plan(&ready, seconds(LIMIT));
                 for (name, lease) in renewals {
                     let index: usize = name.parse().unwrap();
                     (leases[index], changed[index]) =
                         (Lease { renewed: lease.renewed + 1, ..lease.clone() }, now);
-                }
-                if planner.needs_probe(Duration::MAX) {
-                    planner.observe_probe(!broken.contains(&now));
                 }
             }
         }
@@ -354,23 +369,46 @@ mod tests {
         all
     }
 
+    /// When the node controller alone marks each node as unready.
+    fn without_a_guard(kubelets: &[Kubelet]) -> Vec<Option<u64>> {
+        kubelets.iter().map(|it| (!it.cut.is_empty()).then_some(91 + it.phase + GRACE_PERIOD)).collect()
+    }
+
     #[test]
     fn a_restart_during_the_recovery_still_covers_a_late_kubelet() {
         let all = [300, 300, 380].map(|back| Kubelet { phase: 0, clock_error: 0, cut: 100..back });
-        assert_eq!(simulate(&all, 305), (vec![None; 3], None));
+        assert_eq!(simulate(&all, 305, &(100..300)), (vec![None; 3], None));
+    }
+
+    #[test]
+    fn a_guard_that_starts_during_the_outage_trusts_the_failing_address() {
+        let all = [200, 200].map(|back| Kubelet { phase: 0, clock_error: 0, cut: 100..back });
+        assert_eq!(simulate(&all, 115, &(0..200)), (vec![None; 2], None));
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
         #[test]
-        fn no_node_becomes_unready_in_an_outage(all in kubelets(500..580), restart in 140..400_u64) {
-            prop_assert_eq!(simulate(&all, restart), (vec![None; all.len()], None));
+        fn no_node_becomes_unready_while_the_address_fails(all in kubelets(500..580), restart in 140..400_u64) {
+            prop_assert_eq!(simulate(&all, restart, &(100..500)), (vec![None; all.len()], None));
+        }
+
+        /// The nodes are dead, or their own network is cut. The address works, or never works from here.
+        #[test]
+        fn without_evidence_nodes_fail_exactly_as_without_a_guard(
+            mut all in kubelets(500..END + 1), alive in 0..3_usize,
+            broken in prop::sample::select(vec![0..0, 0..END]),
+        ) {
+            for _ in 0..alive {
+                all = with_survivor(all, 0..0);
+            }
+            prop_assert_eq!(simulate(&all, 0, &broken), (without_a_guard(&all), None));
         }
 
         #[test]
         fn a_restart_does_not_extend_the_limit(all in kubelets(END..END + 1), restart in 140..END) {
-            let (unready, status) = simulate(&all, restart);
+            let (unready, status) = simulate(&all, restart, &(100..END));
             prop_assert!(unready.iter().all(|at| at.is_some_and(|at| (100..200).contains(&(at - LIMIT)))));
             prop_assert_eq!(status, Some(NodeOutage { unreachable: all.len(), ..NodeOutage::default() }));
         }
@@ -379,45 +417,35 @@ mod tests {
         fn up_to_half_of_the_nodes_fail_as_fast_as_without_a_guard(mut all in kubelets(0..1), dead in 1..5_usize) {
             let dead = dead.min(all.len() / 2);
             all[..dead].iter_mut().for_each(|it| it.cut = 100..END);
-            let expected = all.iter().map(|it| (!it.cut.is_empty()).then_some(91 + it.phase + GRACE_PERIOD));
-            prop_assert_eq!(simulate(&all, 0), (expected.collect(), None));
+            prop_assert_eq!(simulate(&all, 0, &(100..END)), (without_a_guard(&all), None));
         }
 
-        /// The address works, never works from here, or fails briefly with the zone.
+        /// The load balancer needs some seconds to drop the zone's API server.
         #[test]
-        fn a_lost_zone_takes_at_most_twice_as_long_as_without_a_guard(
-            dead in kubelets(END..END + 1), broken in prop::sample::select(vec![0..0, 0..END, 100..120]),
-        ) {
-            let (unready, status) = simulate_with_address(&with_survivor(dead.clone(), 0..0), 0, &broken);
-            for (kubelet, at) in dead.iter().zip(unready) {
-                let unguarded = 91 + kubelet.phase + GRACE_PERIOD - 100;
-                prop_assert!(at.is_some_and(|at| at - 100 <= 2 * unguarded), "{at:?}");
+        fn a_lost_zone_takes_at_most_twice_as_long_as_without_a_guard(dead in kubelets(END..END + 1)) {
+            let (unready, status) = simulate(&with_survivor(dead.clone(), 0..0), 0, &(100..125));
+            for (at, unguarded) in unready.into_iter().zip(without_a_guard(&dead)) {
+                prop_assert!(at.is_some_and(|at| at - 100 <= 2 * (unguarded.unwrap() - 100)), "{at:?}");
             }
-            prop_assert!(status.is_some_and(|outage| outage.guarded == 0));
-        }
-
-        #[test]
-        fn a_lost_zone_is_not_guarded_once_a_survivor_has_reconnected(dead in kubelets(END..END + 1)) {
-            let (unready, _) = simulate(&with_survivor(dead.clone(), 100..150), 0);
-            prop_assert!(unready[..dead.len()].iter().all(|at| at.is_some_and(|at| at <= 150 + GRACE_PERIOD)));
+            prop_assert!(status.is_none_or(|outage| outage.guarded == 0));
         }
 
         #[test]
         fn an_open_connection_does_not_hide_a_broken_address(cut in kubelets(500..580), restart in 150..400_u64) {
             let all = with_survivor(cut, 0..0);
-            prop_assert_eq!(simulate_with_address(&all, restart, &(50..500)), (vec![None; all.len()], None));
+            prop_assert_eq!(simulate(&all, restart, &(50..500)), (vec![None; all.len()], None));
         }
 
         #[test]
         fn the_last_node_may_lose_the_api_later(cut in kubelets(500..580), last in 100..140_u64) {
             let all = with_survivor(cut, last..500);
-            prop_assert_eq!(simulate(&all, 0), (vec![None; all.len()], None));
+            prop_assert_eq!(simulate(&all, 0, &(100..500)), (vec![None; all.len()], None));
         }
 
         #[test]
         fn a_node_that_died_during_an_outage_fails_soon_afterward(mut all in kubelets(300..301)) {
             all[0].cut.end = END;
-            let (unready, status) = simulate(&all, 0);
+            let (unready, status) = simulate(&all, 0, &(100..300));
             prop_assert!(unready[0].is_some_and(|at| at <= 425) && status.is_none());
         }
     }
