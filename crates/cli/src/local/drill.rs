@@ -253,11 +253,6 @@ async fn read(
     // to it.
     let key_space = client.find_key_space(likely).await?.unwrap_or_default();
     let mut content = Content::new(keys, key_space.clone());
-    let add = |key: &[u8], value: &[u8]| {
-        content.add(key, value);
-        // The drill reads every object, so it never skips the rest of a resource.
-        false
-    };
-    client.read_objects(&key_space, add).await?;
+    client.read_objects(&key_space, |key, value| content.add(key, value)).await?;
     Ok(content)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use etcd_client::GetOptions;
-use etcd_planner::stored::{Inventory, KeySpace, Sampler};
+use etcd_planner::stored::KeySpace;
 
 use crate::{EtcdError, EtcdPages, MemberClient, RangeScan};
 
@@ -27,19 +27,21 @@ impl MemberClient {
     /// Returns the key space that holds a Kubernetes cluster, if there is one. `likely` is tried first.
     /// After that, the first key of each top-level directory supplies the candidates.
     pub async fn find_key_space(&self, likely: &KeySpace) -> Result<Option<KeySpace>, EtcdError> {
-        let root = KeySpace::new("/");
-        let mut candidates = vec![likely.clone()];
-        let mut from = root.key("").into_bytes();
+        if self.has_cluster(likely).await? {
+            return Ok(Some(likely.clone()));
+        }
 
+        let root = KeySpace::new("/");
+        let mut from = root.key("").into_bytes();
         for _ in 0..MAX_DIRECTORIES {
-            for keys in candidates {
-                if Box::pin(self.value(&keys.default_namespace())).await?.is_some() {
-                    return Ok(Some(keys));
+            let Some(key) = self.first_key(from, root.end()).await? else { break };
+            let candidates = KeySpace::candidates(&key);
+            for keys in &candidates {
+                if self.has_cluster(keys).await? {
+                    return Ok(Some(keys.clone()));
                 }
             }
 
-            let Some(key) = self.first_key(from, root.end()).await? else { break };
-            candidates = KeySpace::candidates(&key);
             from = match candidates.as_slice() {
                 [_root, top_directory, ..] => top_directory.end(),
                 // The key is in no directory. The next possible key is itself and a zero byte.
@@ -47,6 +49,10 @@ impl MemberClient {
             };
         }
         Ok(None)
+    }
+
+    async fn has_cluster(&self, keys: &KeySpace) -> Result<bool, EtcdError> {
+        Ok(Box::pin(self.value(&keys.default_namespace())).await?.is_some())
     }
 
     /// Returns the member's first key in `from..end`. This needs no quorum.
@@ -58,48 +64,14 @@ impl MemberClient {
         Ok(page.kvs().first().map(|pair| pair.key().to_vec()))
     }
 
-    /// Calls `visit` with each key in `keys` and its value, in order. If `visit` returns `true`, the
-    /// remaining objects of that key's resource may be skipped.
-    pub async fn read_objects(
-        &self,
-        keys: &KeySpace,
-        mut visit: impl FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<(), EtcdError> {
+    /// Calls `visit` with each key in `keys` and its value, in order.
+    pub async fn read_objects(&self, keys: &KeySpace, mut visit: impl FnMut(&[u8], &[u8])) -> Result<(), EtcdError> {
         let mut scan = RangeScan::new(keys.key(""), keys.end(), PAGE);
         while !scan.is_finished() {
-            let page = self.read_page(&mut scan).await?;
-
-            // Only the answer for the page's last key counts, because the scan continues from
-            // there.
-            let mut may_skip = false;
-            for pair in page.kvs() {
-                may_skip = visit(pair.key(), pair.value());
-            }
-
-            if may_skip
-                && let Some(last) = page.kvs().last()
-                && let Some(resource) = keys.resource(last.key())
-            {
-                scan.skip_to(resource.end);
+            for pair in self.read_page(&mut scan).await?.kvs() {
+                visit(pair.key(), pair.value());
             }
         }
         Ok(())
-    }
-
-    /// Adds the objects that a [`Sampler`] chooses to `inventory`. The resources in `listed` are
-    /// read in full.
-    pub async fn sample_objects(
-        &self,
-        inventory: &mut Inventory,
-        listed: &[String],
-    ) -> Result<(), EtcdError> {
-        let keys = inventory.keys().clone();
-        let mut sampler = Sampler::new(listed);
-        let add = |key: &[u8], value: &[u8]| {
-            let Some(resource) = inventory.add(key, value) else { return false };
-            sampler.observe(resource, value);
-            sampler.has_enough()
-        };
-        self.read_objects(&keys, add).await
     }
 }

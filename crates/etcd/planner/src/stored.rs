@@ -12,6 +12,6 @@ mod tests;
 mod value;
 
 pub use check::{Expected, Objection, Objections, check};
-pub use inventory::{Inventory, Sampler};
+pub use inventory::Inventory;
 pub use keys::{KeySpace, Resource, SECRETS, is_encrypted_resource};
 pub use value::{StoredValue, stored_service_subnet};

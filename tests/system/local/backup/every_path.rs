@@ -230,7 +230,12 @@ async fn changes(data: Data, etcd: &mut Client, prefix: &str) -> Vec<(String, Op
         Data::Intact => Vec::new(),
         Data::OtherPrefix => deleted.chain(moved).collect(),
         Data::NoNamespaces => deleted.collect(),
-        Data::MissingKey => put("configmaps/shop/settings", "k8s:enc:secretbox:v1:lost:value"),
+        Data::MissingKey => {
+            // The encrypted object comes after many plain ones of the same resource.
+            let plain = |index| put(&format!("example.com/notes/shop/{index}"), &json!({"text": "0".repeat(1 << 20)}).to_string());
+            let encrypted = put("example.com/notes/shop/last", "k8s:enc:secretbox:v1:lost:value");
+            (0..14).flat_map(plain).chain(encrypted).collect()
+        }
         Data::MissingKms => put("secrets/shop/password", "k8s:enc:kms:v2:vault:value"),
         Data::OtherSubnet => {
             let object = json!({

@@ -61,7 +61,7 @@ pub(super) async fn api_server_settings(context: &Context) -> Result<Option<Expe
     Ok(Some(settings))
 }
 
-/// Reads a sample of the objects, and rejects data that the API servers could not use.
+/// Reads every object, and rejects data that the API servers could not use.
 ///
 /// `api_servers` is the result of [`api_server_settings`]. `found` is the key space in which the data
 /// has its namespaces, if it has any. This process has no encryption key, so it compares keys by name.
@@ -104,7 +104,7 @@ pub(super) async fn inspect(
         None if context.config.restore.required => found.cloned().unwrap_or_default(),
         None => KeySpace::default(),
     };
-    let mut inventory = Inventory::new(keys);
+    let mut inventory = Inventory::new(keys.clone());
 
     // The scan covers only the expected prefix. If the data has another one, add the key of its
     // `default` namespace, so that `check` objects with `OtherPrefix` instead of `NoNamespaces`.
@@ -114,6 +114,6 @@ pub(super) async fn inspect(
         inventory.add(other.default_namespace().as_bytes(), &[]);
     }
 
-    client.sample_objects(&mut inventory, settings.kms_resources.as_deref().unwrap_or_default()).await?;
+    client.read_objects(&keys, |key, value| drop(inventory.add(key, value))).await?;
     Ok(check(&inventory, &expected)?)
 }

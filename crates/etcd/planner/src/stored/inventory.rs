@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 
-use super::keys::{KeySpace, SECRETS, is_encrypted_resource, printable};
+use super::keys::{KeySpace, SECRETS, printable};
 use super::value::{StoredValue, stored_service_subnet};
 use crate::encryption::NeededKey;
 
@@ -16,9 +16,6 @@ const MAX_UNREADABLE: usize = 10;
 const MAX_KMS_KEY_ID_BYTES: usize = 1024;
 /// Stands for all resources beyond [`MAX_ENTRIES`].
 const OTHER_RESOURCES: &str = "(other resources)";
-/// A [`Sampler`] leaves an unencrypted resource after this many objects, or after [`SAMPLE_BYTES`].
-pub(super) const SAMPLE_OBJECTS: usize = 1000;
-const SAMPLE_BYTES: usize = 8 << 20;
 
 /// What the data needs from the control plane that serves it.
 #[derive(Debug, Default)]
@@ -124,44 +121,4 @@ impl Inventory {
 /// Whether `entry` can be counted without exceeding [`MAX_ENTRIES`].
 fn has_room<K: Ord>(counts: &BTreeMap<K, u64>, entry: &K) -> bool {
     counts.len() < MAX_ENTRIES || counts.contains_key(entry)
-}
-
-/// Chooses the objects that are read for an inventory while the API is down
-/// (`docs/design/backup.md#data-checks`).
-///
-/// Encryption is configured per resource. If the first objects of a large resource are all plain text, its
-/// other objects are skipped, unless the resource is known to be encrypted.
-#[derive(Debug, Default)]
-pub struct Sampler<'a> {
-    listed: &'a [String],
-    /// The resource of the last object. The fields below start again for each resource.
-    resource: String,
-    objects: usize,
-    bytes: usize,
-    /// Whether the resource is read in full, because it is encrypted or holds the Service subnet.
-    is_needed: bool,
-}
-
-impl<'a> Sampler<'a> {
-    /// `listed` has the known entries of `apiServer.encryption.resources`, which are read in full.
-    pub fn new(listed: &'a [String]) -> Self {
-        Self { listed, ..Self::default() }
-    }
-
-    /// Takes the next object, in the order of the keys.
-    pub fn observe(&mut self, resource: String, value: &[u8]) {
-        if resource != self.resource {
-            let is_needed = is_encrypted_resource(&resource, self.listed) || resource == "servicecidrs";
-            *self = Self { resource, is_needed, ..Self::new(self.listed) };
-        }
-
-        self.objects += 1;
-        self.bytes += value.len();
-        self.is_needed |= NeededKey::split(value).is_some();
-    }
-
-    /// Returns whether the rest of the last object's resource can be skipped.
-    pub fn has_enough(&self) -> bool {
-        !self.is_needed && (self.objects >= SAMPLE_OBJECTS || self.bytes >= SAMPLE_BYTES)
-    }
 }

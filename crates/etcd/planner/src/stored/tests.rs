@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::inventory::{MAX_ENTRIES, SAMPLE_OBJECTS};
+use super::inventory::MAX_ENTRIES;
 use super::*;
 use crate::encryption::KmsPlugin;
 
@@ -93,26 +93,6 @@ fn many_resources_neither_grow_the_inventory_nor_hide_an_object() {
     assert_eq!(inventory.resources().len(), MAX_ENTRIES + 1);
     let expected = Expected { is_kubernetes: true, secretbox: Some(&[]), ..Expected::default() };
     assert!(matches!(check(&inventory, &expected).unwrap_err().0[..], [Objection::MissingKey { .. }]));
-}
-
-#[test]
-fn only_large_resources_without_encryption_are_skipped() {
-    let listed = ["statefulsets.apps".to_owned()];
-    let mut sampler = Sampler::new(&listed);
-    for (resource, first, is_skipped) in [
-        ("configmaps", "k8s:enc:kms:", false),
-        ("pods", "{}", true),
-        ("secrets", "{}", false),
-        ("statefulsets", "{}", false),
-    ] {
-        sampler.observe(resource.to_owned(), first.as_bytes());
-        assert!(!sampler.has_enough());
-
-        for _ in 0..SAMPLE_OBJECTS {
-            sampler.observe(resource.to_owned(), b"{}");
-        }
-        assert_eq!(sampler.has_enough(), is_skipped);
-    }
 }
 
 #[test]

@@ -113,9 +113,9 @@ fn problem(found: &Found, names: &[String]) -> Problem {
         )
     } else {
         format!(
-            "restore a snapshot of etcd that needs only {}, or restore the encryption keys from the time of \
-             this data",
-            names.join(" or ")
+            "restore the encryption keys from the time of this data, or restore data that needs no other key \
+             than the API server has ({})",
+            names.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ")
         )
     };
 
