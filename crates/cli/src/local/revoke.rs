@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
-use base_fs::read_limited;
-use base_names::{Component, files};
-use pki_certificates::{DesiredKeys, PublishedGenerations};
+use base_names::Component;
+use pki_certificates::{DesiredKeys, PublishedGenerations, RuntimeDirectory};
 use tokio::time::{Instant, sleep};
 use verdict::InstanceStatus;
 
@@ -20,8 +19,6 @@ use crate::local::status::collect_status;
 /// 5 s, and a round may take 20 s.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Largest file of published generations. A real file has about 1 KiB.
-const MAX_BYTES: u64 = 256 * 1024;
 /// The number of the admin kubeconfigs before the first revocation.
 const FIRST_NUMBER: u64 = 1;
 
@@ -29,8 +26,7 @@ const FIRST_NUMBER: u64 = 1;
 /// and the backup, if there is one, has the number.
 pub(crate) async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterName) -> Result<u64> {
     let plan = Plan::load(paths, name)?;
-    let published = read_limited(&paths.trust().join(files::GENERATIONS), MAX_BYTES)?;
-    let current = PublishedGenerations::parse(&published).admin_kubeconfig.unwrap_or(FIRST_NUMBER);
+    let current = RuntimeDirectory::read_generations(&paths.trust())?.admin_kubeconfig.unwrap_or(FIRST_NUMBER);
     let number = next_number(current)?;
 
     // `highest_with` keeps the higher number of each key, so no other request is undone.

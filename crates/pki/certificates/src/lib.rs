@@ -48,7 +48,7 @@ pub use renewer::{CertificateRenewer, Change, Changed, RenewerConfig, RenewerErr
 pub use restart_lock::{FileRestartLock, LockError, RestartLock, acquire_restart_lock};
 pub use rotation::{DesiredKeys, RotationTarget};
 pub use shared_keys::{RequiredKeys, SharedKeySet};
-pub use store::{CertificateFiles, RuntimeDirectory};
+pub use store::{CertificateFiles, GenerationsError, RuntimeDirectory};
 pub use token_algorithm::TokenAlgorithm;
 pub use x509::{
     CertificateInfo, ParseError, bundle_certificates, bundle_fingerprints, bundle_public_keys, pem_blocks,

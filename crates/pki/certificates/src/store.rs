@@ -20,6 +20,16 @@ pub struct CertificateFiles {
     pub key: PathBuf,
 }
 
+/// The published generations cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
+pub enum GenerationsError {
+    #[error(transparent)]
+    File(FileError),
+    #[error("{} is damaged; check that the certificate authority runs, which publishes it again", path.display())]
+    Damaged { path: PathBuf, source: serde_json::Error },
+}
+
 /// The runtime directory of one instance. It contains `certificates/<profile>/`,
 /// `trust/<authority>.crt` and `keys/<set>/`.
 #[derive(Debug, Clone)]
@@ -120,11 +130,23 @@ impl RuntimeDirectory {
         replace_directory(&self.keys_directory(set), &contents)
     }
 
-    /// Reads the published generations. A missing or malformed file counts as empty.
+    /// Reads the published generations. Without a certificate authority there is no file, and the result
+    /// is empty.
+    pub fn read_generations(published: &Path) -> Result<PublishedGenerations, GenerationsError> {
+        let path = published.join(files::GENERATIONS);
+        match read_limited(&path, MAX_FILE_SIZE) {
+            Ok(content) => {
+                serde_json::from_slice(&content).map_err(|source| GenerationsError::Damaged { path, source })
+            }
+            Err(error) if error.is_not_found() => Ok(PublishedGenerations::default()),
+            Err(error) => Err(GenerationsError::File(error)),
+        }
+    }
+
+    /// Like [`Self::read_generations`], for a caller that only waits for a request or a higher number. An
+    /// unreadable file has neither.
     pub fn published_generations(published: &Path) -> PublishedGenerations {
-        read_limited(&published.join(files::GENERATIONS), MAX_FILE_SIZE)
-            .map(|content| PublishedGenerations::parse(&content))
-            .unwrap_or_default()
+        Self::read_generations(published).unwrap_or_default()
     }
 
     /// Whether writing `keys` would change any of the files in `names`. An unreadable file counts as

@@ -13,6 +13,7 @@ use etcd_api::staging::{Change, timed};
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::recovery::first_revision;
 use etcd_planner::stored::{Expected, Inventory, KeySpace, Objections, check};
+use pki_certificates::{GenerationsError, RuntimeDirectory};
 use supervisor_runtime::config::values::ExpectedSnapshot;
 
 use super::credentials::update_credentials;
@@ -50,6 +51,8 @@ pub(super) enum BuildError {
     Inspect(#[from] InspectError),
     #[error(transparent)]
     Rejected(#[from] Objections),
+    #[error(transparent)]
+    Generations(#[from] GenerationsError),
     #[error("the staged backup was replaced")]
     StagingReplaced,
     #[error("revision {0} cannot be raised that far; lower --bump-revision, or use another snapshot")]
@@ -205,7 +208,8 @@ impl<'a> Builder<'a> {
         }
 
         // A survivor's own data can also be from before a revocation.
-        Box::pin(update_credentials(&context.published, &keys, client)).await?;
+        let generations = RuntimeDirectory::read_generations(&context.published)?;
+        Box::pin(update_credentials(&generations, &keys, client)).await?;
         for member in corrupt {
             Box::pin(client.set_corrupt_alarm(member, true)).await?;
         }

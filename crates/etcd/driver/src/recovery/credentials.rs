@@ -1,8 +1,6 @@
 //! Applies revocations to restored data before an API server reads it. Afterward, an admission webhook
 //! in that data could block them (`docs/design/keys.md#restored-credentials`).
 
-use std::path::Path;
-
 use etcd_api::staging::Change;
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::recovery::CredentialUpdate;
@@ -10,16 +8,13 @@ use etcd_planner::stored::KeySpace;
 use pki_certificates::identities::administrators_group;
 use pki_certificates::{Authority, PublishedGenerations};
 
-use super::staged::published_generations;
-
 /// Binds the current admin group, and deletes the objects that may trust an earlier credential.
-/// `published` is the directory of the trust bundles. A second call changes nothing.
+/// A second call changes nothing.
 pub(super) async fn update_credentials(
-    published: &Path,
+    current: &PublishedGenerations,
     keys: &KeySpace,
     client: &MemberClient,
 ) -> Result<(), EtcdError> {
-    let current = published_generations(published);
     // All CAs rotate together, from generation 1.
     let generation = current.key_sets.get(&PublishedGenerations::of_authority(Authority::Cluster));
     let has_rotated = generation.is_some_and(|generation| *generation > 1);

@@ -4,11 +4,10 @@
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::encryption::KmsPlugin;
 use etcd_planner::stored::{Expected, Inventory, KeySpace, Objections, check};
+use pki_certificates::{GenerationsError, RuntimeDirectory};
 use supervisor_runtime::config::values::ExpectedSnapshot;
 use supervisor_runtime::records::{SettingsRecord, StoreError};
 use supervisor_runtime::{Context, RuntimeError};
-
-use super::staged::published_generations;
 
 /// The data was rejected, or cannot be checked.
 #[derive(Debug, thiserror::Error)]
@@ -21,6 +20,8 @@ pub(super) enum InspectError {
     Management(#[from] RuntimeError),
     #[error(transparent)]
     Record(#[from] StoreError),
+    #[error(transparent)]
+    Generations(#[from] GenerationsError),
 }
 
 /// Returns the settings of the API servers, or `None` if no API server is known to use this etcd.
@@ -71,7 +72,7 @@ pub(super) async fn inspect(
     found: Option<&KeySpace>,
     client: &MemberClient,
 ) -> Result<(), InspectError> {
-    let published = published_generations(&context.published);
+    let published = RuntimeDirectory::read_generations(&context.published)?;
     let secretbox = if published.encryption_keys.is_empty() {
         tracing::warn!("the names of the encryption keys are not published, so they are not checked");
         None

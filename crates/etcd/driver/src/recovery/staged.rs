@@ -6,10 +6,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use base_names::files;
+use base_telemetry::error_chain;
 use etcd_api::staging::{Staging, Summary};
 use etcd_planner::recovery::{RecoveryRequest, RecoverySource};
-use pki_certificates::PublishedGenerations;
+use pki_certificates::RuntimeDirectory;
 use tokio::time::Instant;
 
 use super::DEFAULT_BUMP_REVISION;
@@ -23,7 +23,6 @@ use crate::volume::{VolumeError, VolumeFiles, io_error, remove_directory};
 /// The time until a failed restore is tried again. An attempt may read the whole database.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_SUMMARY_BYTES: u64 = 16 * 1024;
-const MAX_GENERATIONS_BYTES: u64 = 64 * 1024;
 
 /// Requests a recovery from the staged snapshot, and returns `None`. If there is no snapshot yet, or
 /// an attempt has just failed, returns why the member must wait instead.
@@ -85,8 +84,10 @@ pub(crate) fn unfinished_restore(recovery: &Recovery) -> Option<String> {
 }
 
 fn bootstrap_objection(published: &Path) -> Option<String> {
-    if !published_generations(published).restored {
-        return None;
+    match RuntimeDirectory::read_generations(published) {
+        Ok(generations) if !generations.restored => return None,
+        Ok(_restored) => {}
+        Err(error) => return Some(format!("cannot tell whether the keys were restored: {}", error_chain(&error))),
     }
 
     let objection = "the keys of this control plane came from a backup or from an imported cluster, so it \
@@ -94,13 +95,6 @@ fn bootstrap_objection(published: &Path) -> Option<String> {
                      `etcd-supervisor recover --snapshot FILE`, or uninstall the release and delete its \
                      state";
     Some(objection.to_owned())
-}
-
-/// Reads the generations that are published with the trust bundles. A missing or unreadable file
-/// counts as empty.
-pub(super) fn published_generations(published: &Path) -> PublishedGenerations {
-    let content = base_fs::read_limited(&published.join(files::GENERATIONS), MAX_GENERATIONS_BYTES);
-    PublishedGenerations::parse(&content.unwrap_or_default())
 }
 
 /// The reasons at the end of a report, as one line.
@@ -147,6 +141,9 @@ impl VolumeFiles {
 
 #[cfg(test)]
 mod tests {
+    use base_names::files;
+    use pki_certificates::PublishedGenerations;
+
     use super::*;
 
     #[test]
@@ -158,5 +155,8 @@ mod tests {
             base_fs::write_public(&published.path().join(files::GENERATIONS), content.as_bytes()).unwrap();
             assert_eq!(bootstrap_objection(published.path()).is_some(), restored);
         }
+
+        base_fs::write_public(&published.path().join(files::GENERATIONS), b"{").unwrap();
+        assert!(bootstrap_objection(published.path()).unwrap().contains("cannot tell"));
     }
 }

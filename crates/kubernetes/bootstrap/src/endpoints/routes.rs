@@ -15,9 +15,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::CertificateError::{
-    BadSignature, UnknownIssuer, UnsupportedSignatureAlgorithmForPublicKeyContext,
-};
+use tokio_rustls::rustls::CertificateError::{NotValidForName, NotValidForNameContext};
 use tokio_rustls::rustls::Error::InvalidCertificate;
 
 use crate::checks;
@@ -30,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 enum Responder {
     /// A server with a certificate from this cluster's CA.
     Own,
-    /// A server with a certificate from another CA.
+    /// A server with any other certificate.
     Other,
     /// No certificate was seen, which is not reported as a problem.
     /// Many management clusters cannot resolve or reach their own external names.
@@ -84,17 +82,63 @@ async fn responder(address: &HostPort, bundle: &Path) -> Responder {
     match timeout(TIMEOUT, handshake).await {
         Ok(Ok(())) => Responder::Own,
         Ok(Err(error)) => match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-            // The CAs of two control planes can have the same subject. The issuer then seems to be
-            // known, and only the signature fails.
-            Some(InvalidCertificate(
-                UnknownIssuer | BadSignature | UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
-            )) => Responder::Other,
-            // Names are checked after the issuer, and the name of the route for the nodes'
-            // proxies is in no certificate. Defects that are found before the issuer is checked,
-            // such as expiry, also end up here.
-            Some(InvalidCertificate(_)) => Responder::Own,
+            // Names are checked after the issuer, and the name of the route for the nodes' proxies is in no
+            // certificate.
+            Some(InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => Responder::Own,
+            // This includes the defects that are found before the issuer, such as expiry. A server of this
+            // control plane with such a certificate is not ready, so the router does not lead to it.
+            Some(InvalidCertificate(_)) => Responder::Other,
             _ => Responder::Unknown,
         },
         Err(_elapsed) => Responder::Unknown,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, date_time_ymd};
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
+    use super::*;
+
+    fn authority() -> CertifiedIssuer<'static, KeyPair> {
+        let mut parameters = CertificateParams::default();
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_a_certificate_of_this_cluster_counts_as_its_own() {
+        net::tls::install_provider();
+        let (own, other) = (authority(), authority());
+        let bundle = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&bundle, own.pem()).unwrap();
+
+        let valid = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        let other_name = CertificateParams::new(["api.example.com".to_owned()]).unwrap();
+        let mut expired = valid.clone();
+        expired.not_after = date_time_ymd(2020, 1, 1);
+        let mut is_authority = valid.clone();
+        is_authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+
+        for (parameters, issuer, expected) in [
+            (&valid, &own, Responder::Own),
+            (&other_name, &own, Responder::Own),
+            (&valid, &other, Responder::Other),
+            (&expired, &other, Responder::Other),
+            (&is_authority, &other, Responder::Other),
+        ] {
+            let key = KeyPair::generate().unwrap();
+            let chain = vec![parameters.signed_by(&key, issuer).unwrap().der().clone()];
+            let builder = tokio_rustls::rustls::ServerConfig::builder().with_no_client_auth();
+            let server = builder.with_single_cert(chain, key.serialize_der().try_into().unwrap()).unwrap();
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = HostPort { host: "127.0.0.1".parse().unwrap(), port: listener.local_addr().unwrap().port() };
+
+            let serve = async { TlsAcceptor::from(Arc::new(server)).accept(listener.accept().await?.0).await };
+            let (found, _connection) = tokio::join!(responder(&address, bundle.path()), serve);
+            assert_eq!(found, expected, "{parameters:?}");
+        }
     }
 }

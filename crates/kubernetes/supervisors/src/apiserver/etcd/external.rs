@@ -9,13 +9,12 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base_names::files;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use etcd_api::etcd_client;
 use etcd_client::{Client, GetOptions, KvClient, Txn, TxnOp};
 use futures_util::future::join_all;
 use net::health::{Problem, State, StatusRegistry};
-use pki_certificates::PublishedGenerations;
+use pki_certificates::{GenerationsError, RuntimeDirectory};
 use supervisor_flags::Release;
 use supervisor_runtime::config::process::Location;
 use supervisor_runtime::records::{Store, StoreError};
@@ -62,6 +61,8 @@ enum Obstacle {
     Conflict(#[from] Conflict),
     #[error(transparent)]
     Record(#[from] StoreError),
+    #[error(transparent)]
+    Generations(#[from] GenerationsError),
 }
 
 impl<E: Into<EtcdError>> From<E> for Obstacle {
@@ -197,9 +198,7 @@ impl ExternalEtcd {
             return Ok(None);
         };
 
-        // An unreadable file counts as keys that were not restored.
-        let generations = std::fs::read(self.published.join(files::GENERATIONS)).unwrap_or_default();
-        let is_restored = PublishedGenerations::parse(&generations).restored;
+        let is_restored = RuntimeDirectory::read_generations(&self.published)?.restored;
         match claim.next(self.prefix(), &content, is_restored)? {
             Step::WriteOwner => {
                 // Revision 0 writes the key only if it is missing. The next call reads who owns it.
