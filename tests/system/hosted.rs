@@ -23,7 +23,7 @@ mod http_proxy;
 mod ipv6;
 mod isolation;
 mod keys;
-mod lifecycle;
+pub(crate) mod lifecycle;
 mod management_load;
 mod monitoring;
 mod network_policies;

@@ -42,7 +42,8 @@ impl JoinCommand {
              repairs it within a minute",
         )?;
 
-        let expires = OffsetDateTime::now_utc().checked_add(lifetime.try_into()?).context("--ttl is too long")?;
+        let expires =
+            OffsetDateTime::now_utc().checked_add(lifetime.try_into()?).context("--ttl is too long")?;
         // Kubernetes prescribes these lengths for the two parts of a bootstrap token.
         let id = random_text(6);
         let secret = random_text(16);

@@ -26,7 +26,10 @@ pub(crate) fn stdout() -> impl Write {
 
 /// Says on stderr when a new `credential` expires. Every command that creates one calls this.
 pub(crate) fn report_expiry(credential: &str, expires: OffsetDateTime) {
-    print_stderr(&format!("pilothouse: {credential} expires at {}", humantime::format_rfc3339_seconds(expires.into())));
+    print_stderr(&format!(
+        "pilothouse: {credential} expires at {}",
+        humantime::format_rfc3339_seconds(expires.into())
+    ));
 }
 
 #[cfg(test)]

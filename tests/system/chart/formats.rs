@@ -114,7 +114,10 @@ fn the_schema_and_the_binaries_accept_the_same_strings() -> Result<()> {
         "certificateAuthority.rotation.encryptionKeyRetention",
         "certificateAuthority.rotation.certificateAuthorityOverlap",
     ];
-    cases.extend(durations.map(|key| (key, vec![json!("10m0s"), json!("0s"), json!("0m"), json!("6m"), json!("1500ms")])));
+    cases.extend(
+        durations
+            .map(|key| (key, vec![json!("10m0s"), json!("0s"), json!("0m"), json!("6m"), json!("1500ms")])),
+    );
 
     let mut schema = read_chart_file(CHART, "values.schema.json")?;
     let (mut properties, mut values) = (Map::new(), Map::new());

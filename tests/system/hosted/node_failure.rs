@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::hosted::PUBLIC_LOAD_BALANCER;
 use base_names::Component::{self, CertificateAuthority, Etcd, Konnectivity, KubeApiserver};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -11,7 +12,6 @@ use net::health::Reason;
 use test_harness::hosted::node_failure::{placement, until_monitored};
 use test_harness::hosted::{HostedPlane, PodView, Tenant, TestNodes, node_of, with_release_on};
 use test_harness::{Status, eventually, with_slow_polling};
-use crate::hosted::PUBLIC_LOAD_BALANCER;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(360);
 

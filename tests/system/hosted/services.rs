@@ -7,6 +7,7 @@ pub(crate) mod cloud;
 use std::io::Write as _;
 use std::time::Duration;
 
+use crate::hosted::PUBLIC_LOAD_BALANCER;
 use base_names::Component;
 use k8s_openapi::api::core::v1::Service;
 use kube::api::{Patch, PatchParams};
@@ -16,7 +17,6 @@ use test_harness::hosted::{
 };
 use test_harness::{Health, Status, eventually};
 use tokio::time::Instant;
-use crate::hosted::PUBLIC_LOAD_BALANCER;
 
 /// One Pod per component, and two cloud controller managers.
 const PODS: usize = 7 + 2;

@@ -6,6 +6,7 @@ mod denials;
 mod false_alarms;
 mod full_disk;
 mod idle;
+mod issuers;
 mod keepalive;
 mod large_responses;
 mod leaders;

@@ -12,6 +12,8 @@ use test_harness::{
     LocalPlane, Nobody, SMALLEST, TestCa, TlsSecret, eventually, free_port, kine, output_of, postgresql_tool,
 };
 
+use crate::hosted::shell::guide_blocks;
+
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// PostgreSQL, which refuses to run as root, and kine.
@@ -52,6 +54,9 @@ impl Datastore {
         );
         store.spawn(Spawn::new(kine()).arguments(line.split(' ')));
         eventually("kine serves", TIMEOUT, async || store.client().await.get("a", None).await).await;
+
+        let [trigger] = guide_blocks("use-postgresql.md", "sql");
+        store.query(&trigger).await.unwrap();
         store
     }
 

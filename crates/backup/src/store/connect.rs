@@ -111,7 +111,8 @@ fn prefixed(store: impl ObjectStore, prefix: &str) -> Arc<dyn ObjectStore> {
 /// Replaces each credential in `message` with its name. `object_store` quotes one that it cannot use, such
 /// as a key that was given in the place of its path.
 fn without_credentials(mut message: String, from_files: Vec<(String, String)>) -> String {
-    let variables = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let variables =
+        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
     for (name, value) in from_files.into_iter().chain(variables) {
         let is_credential = ["KEY", "SECRET", "TOKEN", "CREDENTIALS", "SERVICE_ACCOUNT"]
             .iter()

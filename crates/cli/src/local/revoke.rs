@@ -26,7 +26,8 @@ const FIRST_NUMBER: u64 = 1;
 /// and the backup, if there is one, has the number.
 pub(crate) async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterName) -> Result<u64> {
     let plan = Plan::load(paths, name)?;
-    let current = RuntimeDirectory::read_generations(&paths.trust())?.admin_kubeconfig.unwrap_or(FIRST_NUMBER);
+    let current =
+        RuntimeDirectory::read_generations(&paths.trust())?.admin_kubeconfig.unwrap_or(FIRST_NUMBER);
     let number = next_number(current)?;
 
     // `highest_with` keeps the higher number of each key, so no other request is undone.

@@ -65,7 +65,11 @@ impl MemberClient {
     }
 
     /// Calls `visit` with each key in `keys` and its value, in order.
-    pub async fn read_objects(&self, keys: &KeySpace, mut visit: impl FnMut(&[u8], &[u8])) -> Result<(), EtcdError> {
+    pub async fn read_objects(
+        &self,
+        keys: &KeySpace,
+        mut visit: impl FnMut(&[u8], &[u8]),
+    ) -> Result<(), EtcdError> {
         let mut scan = RangeScan::new(keys.key(""), keys.end(), PAGE);
         while !scan.is_finished() {
             for pair in self.read_page(&mut scan).await?.kvs() {

@@ -32,7 +32,8 @@ use tokio::time::Instant;
 
 use crate::child::Child;
 use crate::cluster::objects::{
-    is_ephemeral, last_container_crash, template_lacks_hosts_file, template_quota, template_version, template_version_is_default,
+    is_ephemeral, last_container_crash, template_lacks_hosts_file, template_quota, template_version,
+    template_version_is_default,
 };
 use crate::cluster::{Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
 use crate::member::{Member, unix_time};

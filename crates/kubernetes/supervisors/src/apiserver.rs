@@ -12,6 +12,7 @@ mod egress;
 pub(crate) mod etcd;
 pub(crate) mod health;
 mod hibernation;
+mod issuers;
 mod keys;
 mod metrics;
 mod mode;

@@ -147,6 +147,8 @@ pub enum Reason {
     BackupAmbiguous,
     /// Another server responds at a host name of the control plane.
     HostNameTaken,
+    /// An API server has not reached an issuer in `apiServer.jwtAuthenticators` since it started.
+    OIDCIssuerUnreachable,
     /// Most nodes have stopped sending heartbeats, while the API's address fails or the control plane is
     /// asleep. Their Nodes can still be `Ready`.
     NodesUnreachable,
@@ -266,6 +268,7 @@ impl Reason {
             | Self::StateNotStored
             | Self::RevocationBlocked
             | Self::HostNameTaken
+            | Self::OIDCIssuerUnreachable
             | Self::ManifestFailed
             | Self::Unknown => (Effect::Degraded, OnWait::Wait),
             Self::RequestsDenied

@@ -158,7 +158,9 @@ fn http_client_builder(
 /// Parses all certificates in `pem`. Fails if there is none, so the result is never empty.
 fn certificates(pem: &[u8], origin: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let failed = |source| TlsError::Pem { origin: origin.to_owned(), wanted: "certificate", source };
-    let found: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|error| failed(error.into()))?;
+    let found: Vec<_> = CertificateDer::pem_slice_iter(pem)
+        .collect::<Result<_, _>>()
+        .map_err(|error| failed(error.into()))?;
     if found.is_empty() { Err(failed(MalformedPem::NoSection)) } else { Ok(found) }
 }
 

@@ -72,7 +72,9 @@ fn login_error(error: AuthError, user: &AuthInfo) -> tower::BoxError {
             };
             CredentialError::PluginFailed { plugin, status: out.status, stderr }.into()
         }
-        AuthError::AuthExecParse(_) | AuthError::ParseTokenKey(_) => CredentialError::PluginOutput(plugin).into(),
+        AuthError::AuthExecParse(_) | AuthError::ParseTokenKey(_) => {
+            CredentialError::PluginOutput(plugin).into()
+        }
         other => other.into(),
     }
 }

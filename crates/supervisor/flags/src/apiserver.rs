@@ -9,10 +9,10 @@ use base_names::timings::REQUEST_TIMEOUT;
 use crate::KubernetesVersion;
 use crate::argument::{ArgumentError, Arguments, Rules, entries, flag_value};
 use crate::authentication::JWKS_PATH;
+use crate::disabled_gates::DisabledGate;
 use crate::etcd::TlsServerFiles;
 use crate::leader_elected::{ALLOWED_FRONT_PROXY_NAME, RequestHeader, TLS_CIPHER_SUITES};
 use crate::reserved::{Alternatives, EMULATION, FILE, Launcher, Reservation, Reserved};
-use crate::watch_cache::low_power_gate;
 
 /// Returns the value of `--etcd-prefix` in the user's arguments, or its default. It starts with a slash.
 pub fn etcd_prefix(user: &[String]) -> String {
@@ -251,7 +251,7 @@ pub fn kube_apiserver(
 
     let mut argv = arguments.emulate(version).join(user, &RULES)?;
     if flags.low_power {
-        argv.extend(low_power_gate(version, &entries(user, "feature-gates")?));
+        argv.extend(DisabledGate::STALL_RESUME.argument(version, user)?);
     }
     Ok(argv)
 }

@@ -9,6 +9,7 @@ mod authentication;
 mod client_go;
 mod cloud_controller_manager;
 mod controller_manager;
+mod disabled_gates;
 mod encryption;
 mod etcd;
 mod etcd_environment;
@@ -20,7 +21,6 @@ mod reserved;
 mod scheduler;
 pub mod skew;
 mod version;
-mod watch_cache;
 
 pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, etcd_prefix, kube_apiserver};
 pub use argument::{ArgumentError, Flag, entries as flag_entries, flag_value, parse as parse_flags};
@@ -28,6 +28,7 @@ pub use authentication::authentication_configuration;
 pub use client_go::client_go_environment;
 pub use cloud_controller_manager::{CloudControllerManagerFlags, cloud_controller_manager};
 pub use controller_manager::{ControllerManagerFlags, kube_controller_manager};
+pub use disabled_gates::DisabledGate;
 pub use encryption::{
     EncryptionKey, EncryptionKeyError, EncryptionSettings, KmsPlugin, encryption_configuration,
     encryption_keys,

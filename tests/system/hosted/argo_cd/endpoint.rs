@@ -25,7 +25,8 @@ async fn a_rejected_sync_changes_no_workload_and_prunes_nothing() {
         install(cluster, &tenant, &registry).await;
         // By default, Argo CD retries a failed sync for minutes before it takes the next commit.
         patch(cluster, json!({"spec": {"syncPolicy": {"retry": {"limit": 0}}}})).await;
-        let balanced = json!({"service": {"type": "LoadBalancer", "loadBalancerSourceRanges": ["0.0.0.0/0"]}});
+        let balanced =
+            json!({"service": {"type": "LoadBalancer", "loadBalancerSourceRanges": ["0.0.0.0/0"]}});
         sync(cluster, json!({"apiServer": balanced, "konnectivity": balanced}), "Succeeded").await;
 
         // A deletion raises the generation too.

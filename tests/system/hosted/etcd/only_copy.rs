@@ -61,10 +61,7 @@ async fn an_empty_dir_in_a_custom_chart_blocks_the_update_until_there_are_more_m
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_claim_is_reported_and_keeps_its_pod_until_the_data_is_copied() {
     let small = Release::values_file("values-small.yaml");
-    let values = [
-        small.as_str(),
-        "--set=etcd.preflight=false,etcd.pod.spreadOverNodes=None",
-    ];
+    let values = [small.as_str(), "--set=etcd.preflight=false,etcd.pod.spreadOverNodes=None"];
     let test = with_release_on(TestNodes::shared(1).await, &values, PODS, async |plane, tenant| {
         let release = plane.release;
         let remedy_of = async |reason| {

@@ -16,7 +16,10 @@ const QUIET_PERIOD: Duration = Duration::from_secs(35);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: about 3 minutes"]
 async fn a_claim_stays_if_zones_are_required() {
-    Box::pin(lose_a_zone("--set=etcd.replicas=3,pods.spreadOverZones=DoNotSchedule,etcd.lostVolumeTimeout=1s")).await;
+    Box::pin(lose_a_zone(
+        "--set=etcd.replicas=3,pods.spreadOverZones=DoNotSchedule,etcd.lostVolumeTimeout=1s",
+    ))
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

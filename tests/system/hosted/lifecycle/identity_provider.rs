@@ -1,5 +1,6 @@
 //! A minimal OIDC provider on a node, and checks that the API servers authenticate its tokens.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,33 +29,42 @@ const KEYS: &str = "/keys";
 const PREFIX: &str = "login:";
 const AUTHENTICATED: &str = "system:authenticated";
 
-/// Serves until it is dropped.
-pub(crate) struct IdentityProvider {
+/// The keys and documents of an issuer.
+pub(crate) struct FakeIssuer {
     url: String,
+    /// The serving certificate, which is its own CA.
     authority: String,
+    serving_key: String,
     key: EcdsaKeyPair,
+}
+
+/// Serves on a node until it is dropped.
+pub(crate) struct IdentityProvider {
+    issuer: FakeIssuer,
     network: NetworkNamespace,
     _stops: DropGuard,
 }
 
-impl IdentityProvider {
-    /// Starts the provider on a node's address, which Pods can reach.
-    pub(crate) async fn start(cluster: &ManagementCluster, node: u8) -> Self {
-        let address = cluster.node_states()[usize::from(node) - 1].address.clone();
-        let network = NetworkNamespace::enter(cluster, node);
-        let host = address.clone();
-        let listener = network.run(async move { std::net::TcpListener::bind((host, 0)).unwrap() }).await;
-        listener.set_nonblocking(true).unwrap();
-        let url = format!("https://{}", listener.local_addr().unwrap());
-
+impl FakeIssuer {
+    pub(crate) fn new(address: SocketAddr) -> Self {
         let serving_key = rcgen::KeyPair::generate().unwrap();
-        let certificate = CertificateParams::new([address]).unwrap().self_signed(&serving_key).unwrap().pem();
+        let parameters = CertificateParams::new([address.ip().to_string()]).unwrap();
+        Self {
+            url: format!("https://{address}"),
+            authority: parameters.self_signed(&serving_key).unwrap().pem(),
+            serving_key: serving_key.serialize_pem(),
+            key: new_key(),
+        }
+    }
+
+    /// Serves the documents until the result is dropped.
+    pub(crate) fn serve(&self, listener: std::net::TcpListener) -> DropGuard {
+        listener.set_nonblocking(true).unwrap();
         let configuration =
-            net::tls::server_configuration(certificate.as_bytes(), serving_key.serialize_pem().as_bytes());
+            net::tls::server_configuration(self.authority.as_bytes(), self.serving_key.as_bytes());
         let configuration = Arc::new(configuration.unwrap());
 
-        let key = new_key();
-        let (discovery, keys) = documents(&url, &key);
+        let (discovery, keys) = documents(&self.url, &self.key);
         let response = move |request: Request| {
             let document = match request.path.as_str() {
                 DISCOVERY => Some(discovery.clone()),
@@ -79,7 +89,7 @@ impl IdentityProvider {
                 net::http::serve(listener, Some(tls), Limits::default(), response, stopped).await;
             });
         });
-        Self { url, authority: certificate, key, network, _stops: stop.drop_guard() }
+        stop.drop_guard()
     }
 
     /// Returns an entry of `apiServer.jwtAuthenticators` for this provider.
@@ -92,18 +102,35 @@ impl IdentityProvider {
             },
         })
     }
+}
+
+impl IdentityProvider {
+    /// Starts the provider on a node's address, which Pods can reach.
+    pub(crate) async fn start(cluster: &ManagementCluster, node: u8) -> Self {
+        let host = cluster.node_states()[usize::from(node) - 1].address.clone();
+        let network = NetworkNamespace::enter(cluster, node);
+        let listener = network.run(async move { std::net::TcpListener::bind((host, 0)).unwrap() }).await;
+
+        let issuer = FakeIssuer::new(listener.local_addr().unwrap());
+        Self { _stops: issuer.serve(listener), issuer, network }
+    }
+
+    /// Returns an entry of `apiServer.jwtAuthenticators`.
+    pub(crate) fn authenticator(&self, audience: &str) -> Value {
+        self.issuer.authenticator(audience)
+    }
 
     /// Checks that API servers accept tokens for `audience`, and reject forged tokens and those for
     /// `not`.
     pub(crate) async fn check_audience(&self, hosted: &HostedApi<'_>, audience: &str, not: &str) {
-        let known = self.user_config(hosted, &self.key, audience).await;
+        let known = self.user_config(hosted, &self.issuer.key, audience).await;
         let wanted = (format!("{PREFIX}jane"), [format!("{PREFIX}sailors"), AUTHENTICATED.to_owned()].into());
         eventually("a valid token is accepted", TIMEOUT, async || {
             self.all_servers_respond(&known, Ok(&wanted)).await
         })
         .await;
         let rejected = Err(StatusCode::UNAUTHORIZED.to_string());
-        let of_another_audience = self.user_config(hosted, &self.key, not).await;
+        let of_another_audience = self.user_config(hosted, &self.issuer.key, not).await;
         eventually("a token for another audience is rejected", TIMEOUT, async || {
             self.all_servers_respond(&of_another_audience, rejected.as_ref()).await
         })
@@ -138,7 +165,7 @@ impl IdentityProvider {
 
     /// Returns the token that a login for `audience` would give.
     pub(crate) fn log_in(&self, audience: &str) -> String {
-        self.token(&self.key, audience)
+        self.token(&self.issuer.key, audience)
     }
 
     /// Signs a token for the user `jane` in the group `sailors`.
@@ -146,7 +173,7 @@ impl IdentityProvider {
         let now = OffsetDateTime::now_utc().unix_timestamp();
         let header = json!({"alg": "ES256", "kid": "one", "typ": "JWT"});
         let claims = json!({
-            "iss": self.url, "sub": "jane", "groups": ["sailors"], "aud": audience,
+            "iss": self.issuer.url, "sub": "jane", "groups": ["sailors"], "aud": audience,
             "iat": now, "exp": now + 3600,
         });
         let encoded = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());

@@ -1,12 +1,12 @@
 //! One load balancer carries the API and konnectivity. It is a fake: the test assigns a node's
 //! address, which kube-proxy then serves.
 
+use crate::hosted::PUBLIC_LOAD_BALANCER;
 use management_cluster::{HOSTED_API, ManagementCluster};
 use serde_json::json;
 use test_harness::hosted::gateway::{CURL, NFTABLES, SmallCluster};
 use test_harness::hosted::{Tenant, TestNodes};
 use test_harness::with_slow_polling;
-use crate::hosted::PUBLIC_LOAD_BALANCER;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_load_balancer_carries_the_api_and_the_tunnel() {

@@ -144,10 +144,6 @@ fn changed() -> Value {
             "externalAddresses": ["api.example.com", "203.0.113.8"],
             "certSANs": ["203.0.113.7"],
             "serviceAccountIssuers": ["https://kubernetes.default.svc", "https://issuer.example.com"],
-            "jwtAuthenticators": [{
-                "issuer": {"url": "https://login.example.com", "audiences": ["kubernetes"]},
-                "claimMappings": {"username": {"claim": "sub", "prefix": "login:"}},
-            }],
             "audit": {"enabled": true, "rules": [{"level": "None", "users": ["nobody"]}, {"level": "Metadata"}]},
             "shutdown": {"delay": "2s", "watchGracePeriod": "3s", "sendRetryAfter": true},
             "terminationGracePeriodSeconds": 90,

@@ -232,7 +232,12 @@ async fn changes(data: Data, etcd: &mut Client, prefix: &str) -> Vec<(String, Op
         Data::NoNamespaces => deleted.collect(),
         Data::MissingKey => {
             // The encrypted object comes after many plain ones of the same resource.
-            let plain = |index| put(&format!("example.com/notes/shop/{index}"), &json!({"text": "0".repeat(1 << 20)}).to_string());
+            let plain = |index| {
+                put(
+                    &format!("example.com/notes/shop/{index}"),
+                    &json!({"text": "0".repeat(1 << 20)}).to_string(),
+                )
+            };
             let encrypted = put("example.com/notes/shop/last", "k8s:enc:secretbox:v1:lost:value");
             (0..14).flat_map(plain).chain(encrypted).collect()
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use etcd_client::{Client, Compare, CompareOp, Txn, TxnOp};
+use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ObjectMeta, PostParams};
@@ -150,6 +150,49 @@ async fn large_creates_next_to_other_writes_are_stored_if_they_are_acknowledged(
         store.stop().await;
     }))
     .await;
+}
+
+/// A watch begins after the revision of its list, so that list must have every write up to its revision.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_has_every_write_up_to_its_revision() {
+    const PREFIX: &str = "/registry/~listed/";
+    let (store, mut plane) = (Datastore::start().await, LocalPlane::planned(&[]));
+    store.up(&mut plane, "null");
+    plane.until_ready(TIMEOUT).await;
+    let gates = plane.instance("kube-apiserver-0").await.child_flag("feature-gates");
+    assert_eq!(gates.as_deref(), Some("EtcdRangeStream=false"));
+
+    store.query(DELAY_LARGE_INSERTS).await.unwrap();
+    let stop = CancellationToken::new();
+    let background = tokio::spawn(write_small_keys(store.client().await, stop.clone()));
+    let (mut writer, mut reader) = (store.client().await, store.client().await);
+    let mut value = vec![0; LARGE_BYTES];
+    XorShiftRng::seed_from_u64(1).fill_bytes(&mut value);
+
+    for index in 0..6 {
+        let key = format!("{PREFIX}{index}");
+        let mut last_without_key = 0;
+        let list_until_found = async {
+            loop {
+                let options = GetOptions::new().with_prefix().with_keys_only();
+                let list = reader.get(PREFIX, Some(options)).await.unwrap();
+                if let Some(found) = list.kvs().iter().find(|pair| pair.key() == key.as_bytes()) {
+                    break found.mod_revision();
+                }
+                last_without_key = list.header().unwrap().revision();
+            }
+        };
+        let create = eventually("the large key is stored", TIMEOUT, async || {
+            writer.put(key.as_str(), value.clone(), None).await
+        });
+        let (revision, _response) = tokio::join!(list_until_found, create);
+        assert!(last_without_key < revision, "the list at {last_without_key} lacks the write at {revision}");
+    }
+
+    stop.cancel();
+    assert!(background.await.unwrap() > 0);
+    plane.stop().await;
+    store.stop().await;
 }
 
 /// Creates copies of `template` until [`LARGE_SECRETS`] are acknowledged, and returns their names.

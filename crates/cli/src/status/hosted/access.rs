@@ -220,7 +220,8 @@ impl<R> Access<R> {
         let context = self.context.clone().or_else(|| kubeconfig.current_context.clone());
         let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
         let configuration = Config::from_custom_kubeconfig(kubeconfig, &options).await;
-        let configuration = configuration.map_err(|error| self.unusable(describe_kubeconfig_error(&error)))?;
+        let configuration =
+            configuration.map_err(|error| self.unusable(describe_kubeconfig_error(&error)))?;
         let source = KubeconfigSource { files, context: options.context };
         Ok(SelectedContext { configuration, proxy, source })
     }
@@ -301,7 +302,9 @@ fn read_listed(list: &OsStr) -> Result<Kubeconfig, KubeconfigError> {
 fn describe_kubeconfig_error(error: &KubeconfigError) -> String {
     match error {
         KubeconfigError::Parse(cause) => match cause.location() {
-            Some(place) => format!("line {} is not valid YAML, or does not belong in a kubeconfig", place.line()),
+            Some(place) => {
+                format!("line {} is not valid YAML, or does not belong in a kubeconfig", place.line())
+            }
             None => "it is not a valid kubeconfig".to_owned(),
         },
         KubeconfigError::ReadConfig(cause, _) if cause.kind() == std::io::ErrorKind::InvalidFilename => {

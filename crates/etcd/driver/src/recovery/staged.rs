@@ -87,7 +87,9 @@ fn bootstrap_objection(published: &Path) -> Option<String> {
     match RuntimeDirectory::read_generations(published) {
         Ok(generations) if !generations.restored => return None,
         Ok(_restored) => {}
-        Err(error) => return Some(format!("cannot tell whether the keys were restored: {}", error_chain(&error))),
+        Err(error) => {
+            return Some(format!("cannot tell whether the keys were restored: {}", error_chain(&error)));
+        }
     }
 
     let objection = "the keys of this control plane came from a backup or from an imported cluster, so it \

@@ -134,9 +134,11 @@ mod tests {
             let builder = tokio_rustls::rustls::ServerConfig::builder().with_no_client_auth();
             let server = builder.with_single_cert(chain, key.serialize_der().try_into().unwrap()).unwrap();
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let address = HostPort { host: "127.0.0.1".parse().unwrap(), port: listener.local_addr().unwrap().port() };
+            let address =
+                HostPort { host: "127.0.0.1".parse().unwrap(), port: listener.local_addr().unwrap().port() };
 
-            let serve = async { TlsAcceptor::from(Arc::new(server)).accept(listener.accept().await?.0).await };
+            let serve =
+                async { TlsAcceptor::from(Arc::new(server)).accept(listener.accept().await?.0).await };
             let (found, _connection) = tokio::join!(responder(&address, bundle.path()), serve);
             assert_eq!(found, expected, "{parameters:?}");
         }

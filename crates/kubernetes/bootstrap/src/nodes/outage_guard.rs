@@ -157,7 +157,10 @@ impl Guard<'_> {
         let nodes = outage.map_or(0, |it| it.guarded);
         self.is_guarding = nodes > 0;
         if self.is_guarding && !was_guarding {
-            tracing::warn!(nodes, "most nodes stopped sending heartbeats, and the API's address fails; keeping them ready");
+            tracing::warn!(
+                nodes,
+                "most nodes stopped sending heartbeats, and the API's address fails; keeping them ready"
+            );
         } else if was_guarding && !self.is_guarding {
             tracing::info!(outage_continues = outage.is_some(), "stopped keeping nodes ready");
         }

@@ -11,6 +11,7 @@ use crate::apiserver::deprecated_apis::ScrapeSchedule;
 use crate::apiserver::etcd::read::EtcdCluster;
 use crate::apiserver::health::probes::Probes;
 use crate::apiserver::health::requests::Requests;
+use crate::apiserver::issuers::Issuers;
 use crate::apiserver::keys::config_files::{ConfigFiles, EncryptionVersion};
 use crate::apiserver::start::admission::Admission;
 
@@ -23,6 +24,7 @@ pub(crate) struct Child {
     /// Created by the first poll after a start or a thaw.
     pub(crate) probes: RefCell<Option<Rc<Probes<Requests>>>>,
     pub(crate) admission: Admission,
+    pub(crate) issuers: Issuers,
     pub(crate) tasks: RefCell<Tasks>,
     /// The time limit of a freeze. It is set from the decision to freeze until the child is ready again.
     pub(crate) freeze: Cell<Option<Duration>>,
@@ -34,6 +36,8 @@ pub(crate) struct Tasks {
     /// Finishes once the version record covers the child's version.
     pub(crate) version_recording: Option<AbortOnDropHandle<()>>,
     pub(crate) deprecated_apis: ScrapeSchedule,
+    /// Starts when the child is ready.
+    pub(crate) issuer_checks: Option<AbortOnDropHandle<()>>,
 }
 
 impl Child {

@@ -17,11 +17,11 @@ use base_wait::{Progress, Silent};
 use net::health::{HealthClient, ProbeOutcome};
 use net::tls::TlsFiles;
 use pki_certificates::{Authority, Profile};
-use supervisor_flags::{KubernetesVersion, Release, kube_apiserver};
+use supervisor_flags::{DisabledGate, KubernetesVersion, Release, kube_apiserver};
 use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_runtime::probes::health::{HealthProbe, privileged};
 use supervisor_runtime::probes::preflight::{
-    UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
+    BinaryError, UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
 use supervisor_runtime::{Context, FenceCheck, HIBERNATION_POLL_INTERVAL, RuntimeError};
 use tokio_util::sync::DropGuard;
@@ -38,6 +38,7 @@ use crate::apiserver::health::flow_control::FlowControl;
 use crate::apiserver::health::probes::Probes;
 use crate::apiserver::health::requests::Requests;
 use crate::apiserver::hibernation::{Hibernator, Sleep};
+use crate::apiserver::issuers::Issuers;
 use crate::apiserver::keys::config_files::{ConfigFiles, RenderError};
 use crate::apiserver::keys::etcd_space;
 use crate::apiserver::keys::key_scan;
@@ -201,7 +202,12 @@ impl Apiserver {
     }
 
     /// Creates the state of the child that is spawned next, and starts its tasks.
-    fn new_child(&self, cluster: EtcdCluster, version: KubernetesVersion) -> Child {
+    fn new_child(
+        &self,
+        cluster: EtcdCluster,
+        version: KubernetesVersion,
+        jwt: &[serde_json::Value],
+    ) -> Child {
         let Clients { base, front_proxy, supervisors } = &self.clients;
         let pods = self.configuration.api_server_supervisors.clone();
         let version_recording = Some(self.checks.upgrades.start_recording(version));
@@ -210,6 +216,7 @@ impl Apiserver {
             started_with: Inputs::current(&self.config_files, &self.context.registry),
             probes: RefCell::default(),
             admission: Admission::start(base, front_proxy.clone(), pods, supervisors.clone(), &self.context),
+            issuers: Issuers::new(jwt, base, front_proxy.clone(), self.context.registry.clone()),
             tasks: RefCell::new(Tasks { version_recording, ..Tasks::default() }),
             freeze: Cell::new(None),
         }
@@ -304,6 +311,7 @@ impl Apiserver {
 
         self.monitors.missing_keys.child_is_ready();
         self.monitors.deprecated.poll(&mut child.tasks.borrow_mut().deprecated_apis);
+        child.tasks.borrow_mut().issuer_checks.get_or_insert_with(|| child.issuers.start_checks());
         if let Some(settings) = &self.checks.settings {
             settings.record();
         }
@@ -380,12 +388,19 @@ impl Supervised for Apiserver {
         self.config_files.refresh_or_report(&self.context.registry);
         self.monitors.key_reload.child_starts(&self.config_files.version());
         self.monitors.missing_keys.child_starts(self.etcd.quorum.clone(), self.context.clone());
-        self.child.replace(Some(Rc::new(self.new_child(cluster, version))));
+        let jwt = self.config_files.jwt_authenticators()?;
+        self.child.replace(Some(Rc::new(self.new_child(cluster, version, &jwt))));
+
+        let mut arguments = validated.argv;
+        if cluster == EtcdCluster::KINE {
+            let gate = DisabledGate::RANGE_STREAM.argument(version, &arguments);
+            arguments.extend(gate.map_err(BinaryError::Argument)?);
+        }
 
         let direct = direct_hosts(&self.etcd.quorum.endpoints, self.configuration.listen_address.ip());
         Ok(ChildCommand {
             program: self.context.child.program.clone(),
-            arguments: validated.argv,
+            arguments,
             environment: BTreeMap::from([(NO_PROXY.to_owned(), direct)]),
         })
     }

@@ -203,9 +203,13 @@ impl Controller {
         let configuration = scheduler::configuration(&command.arguments, &paths.configuration(KUBECONFIG))?;
         self.delays_caches.set(configuration.delays_caches());
 
-        if configuration.delays_caches() && self.leadership.has_seen_another_leader() && !self.has_prepared.get() {
+        if configuration.delays_caches()
+            && self.leadership.has_seen_another_leader()
+            && !self.has_prepared.get()
+        {
             let trial = configuration.for_preflight(&format!("preflight-{:x}", rand::random::<u64>()));
-            let file = self.write_file(scheduler::PREFLIGHT_CONFIGURATION, &trial.to_json(), progress).await?;
+            let file =
+                self.write_file(scheduler::PREFLIGHT_CONFIGURATION, &trial.to_json(), progress).await?;
             let readiness = async || self.probe(Caches::Required).await.ready;
             scheduler::preflight(command.clone(), &file, readiness, progress).await;
 
@@ -327,13 +331,20 @@ impl Controller {
     }
 
     /// Writes a file for the child, and returns its path.
-    async fn write_file(&self, name: &str, text: &str, progress: &dyn Progress) -> Result<PathBuf, PrepareError> {
+    async fn write_file(
+        &self,
+        name: &str,
+        text: &str,
+        progress: &dyn Progress,
+    ) -> Result<PathBuf, PrepareError> {
         let path = self.context.paths.configuration(name);
         let write = || write_private(&path, text.as_bytes());
-        retry_while_disk_full(progress, write, FileError::is_disk_full).await.map_err(|error| PrepareError {
-            what: format!("cannot write the {name}"),
-            remedy: "make the runtime directory writable for this user".to_owned(),
-            source: Some(Box::new(error)),
+        retry_while_disk_full(progress, write, FileError::is_disk_full).await.map_err(|error| {
+            PrepareError {
+                what: format!("cannot write the {name}"),
+                remedy: "make the runtime directory writable for this user".to_owned(),
+                source: Some(Box::new(error)),
+            }
         })?;
         Ok(path)
     }

@@ -196,7 +196,9 @@ impl Leadership {
             // The replicas may share this hostname, so the Lease does not identify the leader.
             (None, Some(_)) => None,
         };
-        if holder.is_some_and(|holder| !self.hostname.as_ref().is_some_and(|own| is_held_by_host(holder, own))) {
+        if holder
+            .is_some_and(|holder| !self.hostname.as_ref().is_some_and(|own| is_held_by_host(holder, own)))
+        {
             self.has_seen_another_leader.set(true);
         }
         self.registry.signal(|it| it.leader = leader);

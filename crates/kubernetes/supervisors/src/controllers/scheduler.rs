@@ -23,7 +23,10 @@ const MAX_FILE_SIZE: u64 = 1024 * 1024;
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns the configuration for the validated `arguments`, including the file that their `--config` names.
-pub(crate) fn configuration(arguments: &[String], kubeconfig: &Path) -> Result<SchedulerConfiguration, PrepareError> {
+pub(crate) fn configuration(
+    arguments: &[String],
+    kubeconfig: &Path,
+) -> Result<SchedulerConfiguration, PrepareError> {
     let flags = supervisor_flags::parse_flags(arguments).map_err(unusable)?;
     let own = match supervisor_flags::flag_value(arguments, "config") {
         Some(file) if !file.is_empty() => {

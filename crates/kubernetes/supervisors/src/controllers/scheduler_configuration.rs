@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn a_preflight_has_no_profile_that_a_pod_could_name() {
-        let own = "profiles: [{schedulerName: default-scheduler, percentageOfNodesToScore: 5}, {schedulerName: b}]";
+        let own =
+            "profiles: [{schedulerName: default-scheduler, percentageOfNodesToScore: 5}, {schedulerName: b}]";
         for (own, profiles) in [
             ("", json!([{"schedulerName": "x-0"}])),
             (own, json!([{"schedulerName": "x-0", "percentageOfNodesToScore": 5}, {"schedulerName": "x-1"}])),

@@ -111,7 +111,8 @@ impl FromStr for Period {
     type Err = InvalidScalar;
 
     fn from_str(text: &str) -> Result<Self, InvalidScalar> {
-        Self::parse(text).ok_or(InvalidScalar("a duration with a unit, in whole seconds, such as 90s, 1h30m or 7d"))
+        Self::parse(text)
+            .ok_or(InvalidScalar("a duration with a unit, in whole seconds, such as 90s, 1h30m or 7d"))
     }
 }
 

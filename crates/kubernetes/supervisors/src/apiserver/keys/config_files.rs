@@ -148,15 +148,17 @@ impl ConfigFiles {
     }
 
     fn render_authentication(&self) -> Result<serde_json::Value, RenderError> {
-        let discovery = self.settings.anonymous_issuer_discovery;
-        let Some(path) = &self.settings.jwt_authenticators else {
-            return Ok(authentication_configuration(&[], discovery));
-        };
+        Ok(authentication_configuration(
+            &self.jwt_authenticators()?,
+            self.settings.anonymous_issuer_discovery,
+        ))
+    }
 
+    /// Reads the list `apiServer.jwtAuthenticators`.
+    pub(crate) fn jwt_authenticators(&self) -> Result<Vec<serde_json::Value>, RenderError> {
+        let Some(path) = &self.settings.jwt_authenticators else { return Ok(Vec::new()) };
         let bytes = read_limited(path, MAX_FILE_SIZE)?;
-        let jwt: Vec<serde_json::Value> = serde_json::from_slice(&bytes)
-            .map_err(|source| RenderError::Jwt { path: path.clone(), source })?;
-        Ok(authentication_configuration(&jwt, discovery))
+        serde_json::from_slice(&bytes).map_err(|source| RenderError::Jwt { path: path.clone(), source })
     }
 
     /// Returns the generation of the keys, and the `EncryptionConfiguration` with exactly those
