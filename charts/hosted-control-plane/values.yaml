@@ -823,7 +823,7 @@ backup:
   url: ""
   # -- age public keys, from `age-keygen`. Any one of the matching private keys (identities) can
   # restore the cluster. Keep the identities outside the management cluster.
-  # Changing it: A restore of an earlier time still needs the earlier identity.
+  # Changing it: Begins a timeline with a new key. Earlier states need the earlier identity.
   recipients: []
   # -- Secret whose keys are named like the provider's environment variables, such as
   # `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Leave it empty for workload identity.

@@ -135,6 +135,7 @@ fn release(config: &Config, name: &str) -> Result<ReleaseSettings, ConfigError> 
         external_addresses: external.collect::<Result<_, _>>()?,
         service_port: config.api_server.service.port,
         konnectivity_service: config.advertise.konnectivity.service.clone(),
+        backup_check: config.state.backup_check.as_ref().and_then(Location::object),
         settings_record: config.state.settings_record.as_ref().and_then(Location::object),
     })
 }

@@ -13,6 +13,11 @@
   {{- if or .Values.restore.url .Values.import.awaitSnapshot }}true{{ end }}
 {{- end }}
 
+{{/* Whether a new control plane would start empty, so that its store must have no backup of its name. */}}
+{{- define "pilothouse.checksForEarlierBackup" }}
+  {{- if and .Values.backup.url (not (include "pilothouse.startsFromExistingData" .)) }}true{{ end }}
+{{- end }}
+
 {{/* Whether the control plane sleeps while it has no clients. */}}
 {{- define "pilothouse.hibernates" }}
   {{- if (.Values.hibernation).after }}true{{ end }}

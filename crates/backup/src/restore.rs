@@ -19,12 +19,16 @@ use time::format_description::well_known::Rfc3339;
 pub use crate::restore::init_container::RestoreCommand;
 use crate::restore::later_keys::{Relation, Summary};
 use crate::store::{
-    ANCESTOR_PREFIX, BundleName, Catalog, Change, Plan, PlanError, Point, Resolved, Store, StoreConfig,
-    StoreError, Target, Timeline, rfc3339,
+    ANCESTOR_PREFIX, BundleName, Catalog, Change, MAC_KEY_PREFIX, Plan, PlanError, Point, Resolved, Store,
+    StoreConfig, StoreError, Target, Timeline, TimelineInfo, rfc3339,
 };
 
 /// Largest identity file. A file with many post-quantum keys and their comments is far smaller.
 const MAX_IDENTITY_BYTES: u64 = 256 * 1024;
+
+/// The most revocations that a restore takes from names that it cannot authenticate. Anybody may have
+/// written such a name, and the highest possible number would rule out later revocations.
+const MAX_CLAIMED_REVOCATIONS: u64 = 1000;
 
 /// What to restore.
 #[derive(Debug, Clone)]
@@ -91,11 +95,11 @@ pub enum RestoreError {
     /// No identity in the file is a recipient of a key bundle that the restore needs.
     #[error(
         "the backup is not encrypted to this age identity; use an identity whose public key was a backup \
-         recipient, and if the recipients have changed, put the old and the new identity in one file (key \
-         bundle {object})"
+         recipient, and if the recipients have changed, put the old and the new identity in one file \
+         ({object})"
     )]
     WrongIdentity {
-        /// The path of the bundle in the store.
+        /// The path of the bundle or of its timeline in the store.
         object: String,
     },
     /// The identity opens the keys of earlier states, but not those of the target.
@@ -141,6 +145,8 @@ pub(crate) struct Download {
     /// The highest revision in any related timeline, which the restored cluster must not reuse.
     highest_revision: i64,
     data_identity: Identity,
+    /// The entries below [`MAC_KEY_PREFIX`] for the timelines of the restored cluster.
+    mac_keys: Vec<Change>,
 }
 
 impl Download {
@@ -152,7 +158,7 @@ impl Download {
         mut plan: Plan,
         read_keys: impl AsyncFn(&Timeline, i64) -> Result<T, RestoreError>,
     ) -> Result<(Self, T), RestoreError> {
-        let data_identity = store.key(&plan.timeline.id)?.identity.clone();
+        let data_identity = store.identity(&plan.timeline.id)?;
 
         let mut lost = Vec::new();
         let (state, keys) = loop {
@@ -170,7 +176,20 @@ impl Download {
         // A fallback during the download must restore the same state.
         let plan = plan.timeline.plan(Target::Revision(state.point.revision))?;
         let highest_revision = catalog.highest_revision(&plan.timeline);
-        Ok((Self { store: store.clone(), plan, lost, state, highest_revision, data_identity }, keys))
+
+        let mut mac_keys = Vec::new();
+        for timeline in &catalog.timelines {
+            if timeline.lineage == plan.timeline.lineage
+                && timeline.info.cluster == plan.timeline.info.cluster
+            {
+                let key = format!("{MAC_KEY_PREFIX}{}", timeline.id).into();
+                let value = Some(store.key(&timeline.id)?.export_mac().into());
+                mac_keys.push(Change { key, value, lease: None });
+            }
+        }
+
+        let store = store.clone();
+        Ok((Self { store, plan, lost, state, highest_revision, data_identity, mac_keys }, keys))
     }
 
     /// Plans the same state without the object that `error` names. Returns `error` if that is impossible.
@@ -179,10 +198,11 @@ impl Download {
         Ok(())
     }
 
-    /// The etcd key that lets the new cluster's retention delete the restored timeline.
-    fn ancestor(&self) -> Change {
+    /// The etcd keys that let the new cluster's retention delete the restored timeline and earlier ones.
+    fn ancestry(&self) -> Vec<Change> {
         let key = format!("{ANCESTOR_PREFIX}{}", self.plan.timeline.id).into();
-        Change { key, value: Some(self.state.point.to_string().into()), lease: None }
+        let ancestor = Change { key, value: Some(self.state.point.to_string().into()), lease: None };
+        self.mac_keys.iter().cloned().chain([ancestor]).collect()
     }
 }
 
@@ -193,7 +213,7 @@ pub struct Restore {
     catalog: Catalog,
     /// The operator's identity.
     pub identity: Identity,
-    /// The time from which the timeline's bundles are encrypted to another identity.
+    /// The time from which the cluster's bundles are encrypted to another identity.
     unopened_since: Option<OffsetDateTime>,
     /// The encrypted keys of the timeline's newest intact bundle that the identity opens.
     pub newest_keys: Vec<u8>,
@@ -239,15 +259,15 @@ impl Restore {
         let catalog = store.catalog().await?;
 
         let cluster = source.cluster.as_deref();
-        store.check_newest(&catalog.select(cluster)?, cluster).await?;
-        let plan = catalog.plan(cluster, source.target)?;
+        let plan = select(&store, &catalog, cluster, source.target).await?;
 
         let read_keys =
             async |timeline: &Timeline, revision| open_keys(&store, timeline, revision, &identity).await;
         let (data, TimelineKeys { newest, at_target }) =
             Box::pin(Download::new(&store, &catalog, plan, read_keys)).await?;
 
-        Ok(Self {
+        let name = data.plan.timeline.info.cluster.clone();
+        let mut restore = Self {
             admin_kubeconfig: data.plan.timeline.admin_kubeconfig(),
             source: source.clone(),
             data,
@@ -258,7 +278,24 @@ impl Restore {
             later_keys: Vec::new(),
             without_keys: Vec::new(),
             target_keys: at_target,
-        })
+        };
+        restore.note_unopened(&store, &name).await?;
+        Ok(restore)
+    }
+
+    /// Notes the later timelines of the control plane `name` that the identity does not open. They may have
+    /// retired keys, and their revocations still apply.
+    async fn note_unopened(&mut self, store: &Store, name: &str) -> Result<(), StoreError> {
+        let restored = &self.data.plan.timeline;
+        let limit = restored.admin_kubeconfig().saturating_add(MAX_CLAIMED_REVOCATIONS);
+
+        for folder in store.unverified(|it| it.cluster == name && it.created > restored.info.created).await? {
+            self.unopened_since =
+                Some(self.unopened_since.map_or(folder.created, |it| it.min(folder.created)));
+            let claimed = store.claimed_admin_kubeconfig(&folder).await?;
+            self.admin_kubeconfig = self.admin_kubeconfig.max(claimed.min(limit));
+        }
+        Ok(())
     }
 
     /// Checks that this restore drops no later work of its source or of the control plane `name`, and
@@ -269,13 +306,14 @@ impl Restore {
         backup: Option<&StoreConfig>,
         accepted: &AcceptedChanges,
     ) -> Result<(), RestoreError> {
-        self.check_newest_keys(accepted)?;
-
         // If that control plane backs up to the source's store, `self.catalog` has its timelines.
         let (other_store, other_catalog) = match backup.filter(|it| it.url != self.source.store.url) {
             Some(backup) => self.open_other(backup).await.map_err(RestoreError::BackupStore)?,
             None => (self.data.store.clone(), Catalog::default()),
         };
+
+        self.note_unopened(&other_store, name).await.map_err(RestoreError::BackupStore)?;
+        self.check_newest_keys(accepted)?;
 
         let selected = &self.data.plan.timeline;
         let current = [
@@ -283,13 +321,14 @@ impl Restore {
             self.catalog.newest(name),
             other_catalog.newest(name),
         ];
-        selected.check_replaces(current.into_iter().flatten(), self.source.cluster.as_deref(), accepted)?;
+        let Source { cluster, target, .. } = &self.source;
+        selected.check_replaces(current.into_iter().flatten(), cluster.as_deref(), *target, accepted)?;
         self.data.highest_revision = self.data.highest_revision.max(other_catalog.highest_revision(selected));
 
         self.adopt_later_keys(name, &other_store, &other_catalog).await
     }
 
-    /// Fails if the identity does not open the timeline's newest keys, unless that loss is accepted.
+    /// Fails if the identity does not open the cluster's newest keys, unless that loss is accepted.
     fn check_newest_keys(&self, accepted: &AcceptedChanges) -> Result<(), RestoreError> {
         if let Some(since) = self.unopened_since
             && !accepted.allows(Loss::NewestKeys, self.timeline())
@@ -336,7 +375,7 @@ impl Restore {
     /// Opens and lists a store other than the source.
     async fn open_other(&self, config: &StoreConfig) -> Result<(Store, Catalog), StoreError> {
         let mut store = Store::open(config)?;
-        // A key must have the same index in both catalogs.
+        // With these keys, a store that the identity does not open is no error.
         store.keys.clone_from(&self.data.store.keys);
         let store = Box::pin(store.unlock(&self.identity)).await?;
         let catalog = store.catalog().await?;
@@ -353,6 +392,32 @@ impl Restore {
         }
         Ok(())
     }
+}
+
+/// Plans the restore of `target`. Blames the identity if a timeline that it does not open may hold the target.
+async fn select(
+    store: &Store,
+    catalog: &Catalog,
+    cluster: Option<&str>,
+    target: Target,
+) -> Result<Plan, RestoreError> {
+    let is_named = |it: &TimelineInfo| cluster == Some(&it.to_string());
+    if let Some(named) = store.unverified(is_named).await?.pop() {
+        return Err(StoreError::NoKey { object: store.url.object(&named.to_string()) }.into());
+    }
+
+    let selected = catalog.select(cluster)?;
+    store.check_newest(&selected, cluster).await?;
+
+    let planned = catalog.plan(cluster, target);
+    if let (Err(PlanError::BeforeStart { .. }), Some(oldest)) = (&planned, selected.first()) {
+        let is_earlier =
+            |it: &TimelineInfo| it.owner == oldest.info.owner && it.created < oldest.info.created;
+        if let Some(earlier) = store.unverified(is_earlier).await?.pop() {
+            return Err(RestoreError::WrongIdentity { object: earlier.to_string() });
+        }
+    }
+    Ok(planned?)
 }
 
 /// The newest of several bundles that an identity opens.

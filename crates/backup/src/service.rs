@@ -14,6 +14,7 @@
 mod bases;
 mod clock;
 pub mod control;
+pub mod earlier_backup;
 mod environment;
 mod error;
 mod etcd;
@@ -26,6 +27,7 @@ mod maintenance;
 mod newer_timeline;
 mod open;
 mod process;
+mod recipients;
 mod report;
 mod revocation;
 mod schedule;
@@ -38,5 +40,6 @@ mod tasks;
 mod upload;
 mod verify;
 mod witness;
+mod writer;
 
 pub use state::Settings;

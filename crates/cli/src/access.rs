@@ -7,5 +7,5 @@ mod request;
 mod short_lived;
 
 pub(crate) use administrator::{AdminKubeconfig, Administrator};
-pub(crate) use request::request;
+pub(crate) use request::{is_forbidden, request};
 pub(crate) use short_lived::MIN_TTL;

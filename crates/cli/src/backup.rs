@@ -10,7 +10,7 @@ use std::path::Path;
 
 use anyhow::Result;
 pub(crate) use backup::service::control::{Request, Response, send as ask_local};
-use backup::store::{Store, StoreConfig, StoreError, Timeline};
+use backup::store::{Store, StoreConfig, StoreError, Timeline, TimelineInfo};
 pub(crate) use dependents::{check_cluster_is_paused, check_dependents};
 pub(crate) use fence::{fence, unfence};
 pub(crate) use in_pod::{ask_hosted, is_running};
@@ -46,6 +46,17 @@ pub(crate) async fn verify(
     store.check_newest(&selected, cluster).await?;
 
     let mut response = Response { success: true, text: String::new() };
+
+    // A timeline that is named alone says nothing about the others.
+    let is_skipped = |folder: &TimelineInfo| {
+        selected.iter().any(|it| it.info.owner == folder.owner && cluster != Some(&it.id))
+    };
+    for folder in store.unverified(is_skipped).await? {
+        response.success = false;
+        // Writing to a String cannot fail.
+        let _ = writeln!(response.text, "{}", StoreError::NoKey { object: folder.to_string() });
+    }
+
     for timeline in selected {
         let opened = open_bundles(&store, timeline, &identity).await?;
         for problem in &opened.problems {

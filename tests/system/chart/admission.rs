@@ -222,7 +222,7 @@ async fn repeated_syncs_keep_what_the_processes_wrote() {
         let etcd =
             |field| kubectl(&format!("get statefulset {release}-etcd --output=jsonpath={{.spec.{field}}}"));
         let first = sync(false);
-        // This is the only ConfigMap of the chart that a process writes to.
+        // A sync must keep what a process has written to a ConfigMap of the chart.
         let restore = format!("configmap {release}-restore");
         kubectl(&format!(r#"patch {restore} --patch={{"data":{{"status":"done"}}}}"#));
         assert_eq!(sync(false), first, "{mode}");

@@ -4,6 +4,7 @@ mod bad_input;
 mod connection;
 mod credentials;
 mod drill;
+mod earlier_backup;
 mod every_path;
 mod full_etcd;
 mod history;
@@ -17,6 +18,7 @@ mod restore;
 mod revocation;
 mod settings;
 mod state;
+mod timeline_keys;
 mod times;
 mod two_writers;
 

@@ -3,3 +3,4 @@
 mod cloud_controller_manager;
 mod failover;
 mod leader_election;
+mod scheduler_caches;

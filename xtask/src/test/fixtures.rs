@@ -49,6 +49,7 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::", &[StaticBinaries, Nodes]),
     ("hosted::argo_cd::", &[ArgoCd, Registry]),
     ("hosted::backup::restore::a_lost_management_cluster", &[Minio, Workers]),
+    ("hosted::backup::restore::earlier_backup::", &[Minio]),
     ("hosted::backup::restore::moving::", &[Minio, Workers]),
     ("hosted::backup::restore::the_migration_guide", &[Kubeadm, FaultTools]),
     ("hosted::cgroup_v2::", &[Emulator]),

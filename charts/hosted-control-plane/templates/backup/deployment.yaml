@@ -46,7 +46,7 @@ spec:
             {{- include "pilothouse.arguments" (dict
                   "component" $component
                   "section" "backup"
-                  "omit" (list "recipients" "credentialsSecret" "caBundle" "egress")
+                  "omit" (list "caBundle" "egress")
                   "settings" (include "pilothouse.settings.etcd-backup" .)) | nindent 12 }}
           ports:
             - {name: health, containerPort: 8686}
@@ -84,4 +84,8 @@ peers:
 state:
   clusterRecord: {object: {{ $release }}-etcd-record}
   settingsRecord: {object: {{ $release }}-settings-record}
+  {{- if include "pilothouse.checksForEarlierBackup" . }}
+  backupCheck: {object: {{ $release }}-backup-check}
+  {{- end }}
+acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "drop-timeline")) }}
 {{- end }}

@@ -22,7 +22,7 @@ rules:
     verbs: [list]
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [{{ $release }}-pause-record]
+    resourceNames: [{{ $release }}-pause-record, {{ $release }}-backup-check]
     verbs: [patch]
   - apiGroups: [""]
     resources: [configmaps]

@@ -60,6 +60,9 @@ peers:
 {{- end }}
 state:
   settingsRecord: {object: {{ $release }}-settings-record}
+  {{- if include "pilothouse.checksForEarlierBackup" . }}
+  backupCheck: {object: {{ $release }}-backup-check}
+  {{- end }}
 acceptedChanges: {{ include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "end-backup" "drop-protection" "intermediate-ca")) }}
 protections: {{ include "pilothouse.protections" . }}
 keepStateOnUninstall: {{ toJson .Values.keepStateOnUninstall }}

@@ -33,7 +33,7 @@ rules:
     verbs: [get, create, delete, patch, update, watch]
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [{{ $release }}-anchor]
+    resourceNames: [{{ $release }}-anchor, {{ $release }}-backup-check]
     verbs: [get]
   - apiGroups: [""]
     resources: [configmaps]

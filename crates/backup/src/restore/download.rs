@@ -32,11 +32,11 @@ impl Download {
     }
 
     /// Returns the source of the encoded changes. Each chunk has only whole changes. The last chunk
-    /// adds the key of [`Self::ancestor`].
+    /// adds the keys of [`Self::ancestry`].
     pub(crate) fn changes(&self) -> impl AsyncFnMut() -> Result<Option<Bytes>, StoreError> {
         let mut fold = self.store.fold(&self.plan, &self.data_identity);
-        let mut ancestor = Some(vec![self.ancestor()]);
-        async move || Ok(fold.next().await?.or_else(|| ancestor.take()).map(encode))
+        let mut ancestry = Some(self.ancestry());
+        async move || Ok(fold.next().await?.or_else(|| ancestry.take()).map(encode))
     }
 
     /// Describes the snapshot of the current plan from its manifest.

@@ -13,7 +13,8 @@ const MAX_LATER_TIMELINES: usize = 16;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Summary<'a> {
     cluster: &'a str,
-    key_index: usize,
+    lineage: &'a str,
+    owner: u64,
     created: OffsetDateTime,
     last_active: Option<OffsetDateTime>,
     admin_kubeconfig: u64,
@@ -23,7 +24,8 @@ impl<'a> Summary<'a> {
     pub(super) fn of(timeline: &'a Timeline) -> Self {
         Self {
             cluster: &timeline.info.cluster,
-            key_index: timeline.key_index,
+            lineage: &timeline.lineage,
+            owner: timeline.info.owner,
             created: timeline.info.created,
             last_active: timeline.last_active(),
             admin_kubeconfig: timeline.admin_kubeconfig(),
@@ -31,15 +33,21 @@ impl<'a> Summary<'a> {
     }
 
     /// Whether the timeline belongs to the restored cluster, under its old name or under `new_name`.
-    /// Another data key means another cluster, even under the same name.
+    /// Another lineage means another cluster, even under the same name.
     fn is_related_to(&self, restored: Summary<'_>, new_name: &str) -> bool {
         let has_name = self.cluster == new_name || self.cluster == restored.cluster;
-        has_name && self.key_index == restored.key_index
+        has_name && self.lineage == restored.lineage
     }
 
-    /// Whether the timeline was still written after `time`. False for a timeline without data.
-    fn was_active_after(&self, time: OffsetDateTime) -> bool {
-        self.last_active.is_some_and(|last| last > time)
+    /// Whether the control plane of `restored` began this timeline, and then went back to `restored`, as in
+    /// a rollback. This timeline then has the older keys and settings.
+    fn was_left_for(&self, restored: Summary<'_>) -> bool {
+        self.owner == restored.owner && self.last_active.is_some() && self.last_active < restored.last_active
+    }
+
+    /// See [`Timeline::runs_beside`].
+    fn runs_beside(&self, later: Summary<'_>) -> bool {
+        self.owner != later.owner && self.last_active.is_some_and(|last| last > later.created)
     }
 }
 
@@ -84,6 +92,7 @@ pub(super) fn decide(restored: Summary<'_>, name: &str, timelines: &[Summary<'_>
 
     let mut since_restored: Vec<_> =
         related.into_iter().filter(|it| it.timeline.created >= restored.created).collect();
+    since_restored.retain(|it| !it.timeline.was_left_for(restored));
     since_restored.sort_by_key(|it| it.timeline.created);
 
     // The oldest is the restored timeline itself, so at least that one is skipped.
@@ -98,7 +107,7 @@ pub(super) fn decide(restored: Summary<'_>, name: &str, timelines: &[Summary<'_>
 
 /// How `timeline` relates to the timelines that began before it.
 fn relation(timeline: Summary<'_>, earlier: &[Related<'_>]) -> Relation {
-    if earlier.iter().any(|it| it.timeline.was_active_after(timeline.created)) {
+    if earlier.iter().any(|it| it.timeline.runs_beside(timeline)) {
         Relation::Concurrent
     } else {
         Relation::Successor
@@ -114,7 +123,8 @@ mod tests {
         let at = |seconds| OffsetDateTime::from_unix_timestamp(seconds).unwrap();
         Summary {
             cluster,
-            key_index: 0,
+            lineage: "",
+            owner: from.unsigned_abs(),
             created: at(from),
             last_active: Some(at(until)),
             admin_kubeconfig: 1,
@@ -141,7 +151,13 @@ mod tests {
                 vec![(1, Successor)],
             ),
             ("another control plane", vec![ran("other", 25, 30)], vec![]),
-            ("a new cluster with the same name", vec![Summary { key_index: 1, ..successor }], vec![]),
+            (
+                "a new key during a rollout",
+                vec![Summary { owner: 10, ..ran("source", 15, 30) }],
+                vec![(1, Successor)],
+            ),
+            ("a rollout that was rolled back", vec![Summary { owner: 10, ..ran("source", 15, 16) }], vec![]),
+            ("a new cluster with the same name", vec![Summary { lineage: "other", ..successor }], vec![]),
             ("a drill", vec![ran("target", 15, 30)], vec![(1, Concurrent)]),
             (
                 "a drill of the successor, listed first",
@@ -159,7 +175,7 @@ mod tests {
             (ran("source", 0, 10), 7),
             (ran("target", 15, 30), 7),
             (ran("other", 20, 30), 1),
-            (Summary { key_index: 1, ..ran("source", 20, 30) }, 1),
+            (Summary { lineage: "other", ..ran("source", 20, 30) }, 1),
         ] {
             let decision = decide_with(&[Summary { admin_kubeconfig: 7, ..other }]);
             assert_eq!(decision.admin_kubeconfig, expected, "{other:?}");

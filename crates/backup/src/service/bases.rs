@@ -99,7 +99,7 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
     let member = session.connect(&*service.environment).await?;
     member.allow_snapshot().await?;
     let name = BaseName { start: member.revision(), began: whole_milliseconds(service.time().time) };
-    let mut writer = service.store()?.write_base(&session.id, name, &service.key.identity).await?;
+    let mut writer = service.store()?.write_base(&session.id, name, &session.identity).await?;
     tracing::info!(reason, revision = name.start, "taking a base");
 
     let transfer = async {

@@ -1,6 +1,6 @@
 //! What the service needs from outside. The simulation replaces all of it with fakes.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -61,8 +61,8 @@ pub(crate) trait Member {
     fn revision(&self) -> i64;
     /// Returns the cluster's revision from a linearizable read.
     async fn current_revision(&self) -> Result<i64, Error>;
-    /// Returns the keys that begin with `prefix`, without the prefix.
-    async fn names(&self, prefix: &str) -> Result<BTreeSet<String>, Error>;
+    /// Returns the keys that begin with `prefix`, without the prefix, and their values.
+    async fn entries(&self, prefix: &str) -> Result<BTreeMap<String, Vec<u8>>, Error>;
     /// Watches all keys, beginning with the revision `first`.
     async fn watch(&self, first: i64) -> Result<Responses<'_, Watched>, Error>;
     /// Returns etcd's version and the chunks of a snapshot.

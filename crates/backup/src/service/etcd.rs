@@ -1,6 +1,6 @@
 //! A connection to one etcd member.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -122,15 +122,15 @@ impl Member for Connection {
         }
     }
 
-    async fn names(&self, prefix: &str) -> Result<BTreeSet<String>, Error> {
+    async fn entries(&self, prefix: &str) -> Result<BTreeMap<String, Vec<u8>>, Error> {
         let mut client = self.client.inner().kv_client();
-        let options = GetOptions::new().with_prefix().with_keys_only();
+        let options = GetOptions::new().with_prefix();
         let response = self.request("read from etcd", client.get(prefix, Some(options))).await?;
 
         Ok(response
             .kvs()
             .iter()
-            .filter_map(|it| Some(it.key_str().ok()?.strip_prefix(prefix)?.to_owned()))
+            .filter_map(|it| Some((it.key_str().ok()?.strip_prefix(prefix)?.to_owned(), it.value().to_vec())))
             .collect())
     }
 

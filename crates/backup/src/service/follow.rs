@@ -117,7 +117,7 @@ impl Follower<'_> {
             None => {}
         }
 
-        self.session.change_log(|log| log.restart_at(to, &self.service.key.identity))?;
+        self.session.change_log(|log| log.restart_at(to, &self.session.identity))?;
         // Wakes the tasks that depend on what can be restored.
         self.session.change_timeline(|_| ());
         Ok(to)
@@ -224,7 +224,7 @@ impl Follower<'_> {
             let now = self.service.time();
             let not_before = self.service.earliest_time_at(log.complete_at());
             let revision = Revision { number, time: now.time, not_before, not_after: now.latest, changes };
-            log.push(&revision, is_urgent, self.service.now(), &self.service.key.identity)?;
+            log.push(&revision, is_urgent, self.service.now(), &self.session.identity)?;
         } else if !log.witness().matches(number, &changes) {
             return Err(Error::Diverged);
         } else if Some(number) == log.received() {

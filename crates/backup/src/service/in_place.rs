@@ -6,6 +6,7 @@ use std::time::Duration;
 use base_telemetry::error_chain;
 use bytes::Bytes;
 use etcd_api::in_place::{CHUNK_BYTES, Transfer};
+use pki_age::Identity;
 use serde::{Deserialize, Serialize};
 use supervisor_runtime::channel::{Channel, ChannelError};
 
@@ -13,7 +14,7 @@ use crate::restore::{Download, RestoreError};
 use crate::service::error::Error;
 use crate::service::flush::store_last_write;
 use crate::service::state::Service;
-use crate::store::{StoreError, Target, Timeline};
+use crate::store::{BundleOpener, DataKey, PlanError, Store, StoreError, Target, Timeline, TimelineInfo};
 
 /// A request to etcd-backup, which first sends an empty message.
 #[derive(Debug, Serialize, Deserialize)]
@@ -27,16 +28,40 @@ pub enum Request {
         /// How long to wait for a backup that is catching up. The response can take 60 s longer.
         max_wait: Duration,
     },
-    /// Select a state, and respond with [`Planned`]. The response's data is the key bundle of that
-    /// state, which only the caller can open. The snapshot and then the changes must be read next.
+    /// Select a state, and respond with [`Selected`]. The response's data is a key bundle, which only
+    /// the caller can open.
     Plan {
         /// The ID of a timeline. The default is a timeline that this control plane has written.
         timeline: Option<String>,
         /// The state in it.
         target: Target,
     },
+    /// Continue the selection after [`Selected::Locked`]. The data is the result of [`data_identity_for`].
+    Unlock,
     /// Respond with the next [`Chunk`].
     Read,
+}
+
+/// The response to [`Request::Plan`] and [`Request::Unlock`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Selected {
+    /// The bundle is that of the state. The snapshot and then the changes must be read next.
+    Planned(Planned),
+    /// Another installation wrote the requested timeline. The bundle may have its data identity.
+    Locked,
+}
+
+/// Returns the data identity in `bundle` if it is that of `timeline`, and if that timeline belongs to the
+/// cluster with the `current` bundle. Otherwise the result is empty.
+///
+/// etcd-backup chooses the bundle, and must get no other key than the one that the operator has asked for.
+pub fn data_identity_for(timeline: &str, bundle: &[u8], current: &[u8], operator: &Identity) -> String {
+    let lineage = DataKey::in_bundle(current, operator).map(|key| key.lineage);
+    DataKey::in_bundle(bundle, operator)
+        .filter(|key| key.owns(timeline) && Some(&key.lineage) == lineage.as_ref())
+        .and_then(|key| key.identity_text)
+        .unwrap_or_default()
 }
 
 /// Why the backup does not have etcd's current revision.
@@ -85,6 +110,11 @@ pub(crate) enum SessionError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Restore(#[from] RestoreError),
+    #[error(
+        "timeline {0} is not in the store, belongs to another cluster, or is encrypted to another identity; \
+         check it with `pilothouse backup list --store-url URL --identity FILE`"
+    )]
+    Locked(String),
 }
 
 /// Serves one restore until its connection ends.
@@ -101,12 +131,32 @@ pub(crate) async fn respond(service: &Service, channel: &mut Channel) -> Result<
                 channel.send(stored.map_err(|error| NotStored(error_chain(&error))), &[]).await?;
             }
             (Request::Plan { timeline, target }, _) => {
-                let (download, bundle) = Box::pin(plan(service, timeline, target)).await?;
-                channel.send(planned(&download), &bundle).await?;
+                let store = Box::pin(unlock(service.store()?, timeline.as_deref(), channel)).await?;
+                let (download, bundle) = Box::pin(plan(service, &store, timeline, target)).await?;
+                channel.send(Selected::Planned(planned(&download)), &bundle).await?;
                 Box::pin(send_state(download, channel)).await?;
             }
-            (Request::Read, _) => return Err(ChannelError::Unexpected.into()),
+            (Request::Unlock | Request::Read, _) => return Err(ChannelError::Unexpected.into()),
         }
+    }
+}
+
+/// Adds the data identity of the timeline that the operator has named, if another installation wrote it.
+/// The caller opens its key bundles, and the key is kept only for this restore.
+async fn unlock(store: Store, timeline: Option<&str>, channel: &mut Channel) -> Result<Store, SessionError> {
+    let is_locked = |id: &&str| TimelineInfo::parse(id).is_some() && store.identity(id).is_err();
+    let Some(timeline) = timeline.filter(is_locked) else { return Ok(store) };
+
+    let key = store.find_key(timeline, channel).await?;
+    Ok(store.with_key(key.ok_or_else(|| SessionError::Locked(timeline.to_owned()))?))
+}
+
+impl BundleOpener for Channel {
+    /// After a failure of the channel, the response to the request fails too.
+    async fn key_in(&mut self, bundle: &[u8]) -> Option<DataKey> {
+        self.send(Selected::Locked, bundle).await.ok()?;
+        let (Request::Unlock, identity) = self.receive().await.ok()? else { return None };
+        str::from_utf8(&identity).ok()?.parse().ok()
     }
 }
 
@@ -114,10 +164,10 @@ pub(crate) async fn respond(service: &Service, channel: &mut Channel) -> Result<
 /// reads the store and needs no session, so it also works while the backup fails.
 async fn plan(
     service: &Service,
+    store: &Store,
     timeline: Option<String>,
     target: Target,
 ) -> Result<(Download, Vec<u8>), RestoreError> {
-    let store = service.store()?;
     let cluster = &service.settings.cluster;
     let catalog = store.catalog().await?;
     let plan = match &timeline {
@@ -125,12 +175,15 @@ async fn plan(
         // The cluster's name alone could select the timeline of a rehearsal.
         _ => catalog.plan_own(cluster, service.owner, target)?,
     };
+    if store.identity(&plan.timeline.id).is_err() {
+        return Err(PlanError::OtherInstallation { timeline: plan.timeline.id }.into());
+    }
 
     let read_bundle = async |timeline: &Timeline, revision| {
         let name = timeline.bundle_at(revision).ok_or_else(|| RestoreError::NoBundle(timeline.id.clone()))?;
         Ok(store.read_bundle(&timeline.id, name).await?)
     };
-    Box::pin(Download::new(&store, &catalog, plan, read_bundle)).await
+    Box::pin(Download::new(store, &catalog, plan, read_bundle)).await
 }
 
 /// Sends the snapshot and then the changes. Starts again with other objects if one is unreadable.

@@ -4,15 +4,16 @@
 //! of the admin kubeconfigs takes effect without it, and is only reported as incomplete.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use base64::Engine as _;
+use pki_age::KeyBundle;
 use pki_certificates::{BackupKeys, PublishedGenerations};
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout};
 
 use crate::service::error::Error;
+use crate::service::recipients::Recipients;
 use crate::service::revocation::Revocation;
 use crate::service::session::Session;
 use crate::service::state::{Service, Task, signed};
@@ -83,8 +84,8 @@ async fn until_requested_is(service: &Service, wanted: bool) {
 }
 
 /// Fetches the current bundle whenever the published generations change, a flush requests it, or a poll
-/// is due. Stores the bundle if the store needs it.
-pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infallible {
+/// is due. Stores the bundle if the store needs it. Returns when the recipients have changed.
+pub(crate) async fn store_bundles(service: &Service, session: &Session) {
     let mut stored_record = None;
     loop {
         let mut unread = None;
@@ -92,10 +93,12 @@ pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infal
         let handled = service
             .retry(Task::Keys, async || {
                 let published = refresh_published(service);
-                store_bundle(service, session, &published, &mut unread, &mut stored_record).await?;
-                Ok(published)
+                let Some(keys) = fetch(service, &published).await? else { return Ok(None) };
+                store_bundle(service, session, keys, &mut unread, &mut stored_record).await?;
+                Ok(Some(published))
             })
             .await;
+        let Some(handled) = handled else { return };
         if was_requested {
             service.bundle_requested.send_replace(false);
         }
@@ -122,17 +125,8 @@ async fn until_fetch_is_due(service: &Service, session: &Session, handled: &BTre
     }
 }
 
-/// Stores the current bundle unless the timeline ends with it.
-///
-/// `stored_record` is the ID of the settings record in the last upload. A bundle's name lacks it, so a new
-/// process stores the record again.
-async fn store_bundle(
-    service: &Service,
-    session: &Session,
-    published: &BTreeMap<String, u64>,
-    unread: &mut Option<Unread>,
-    stored_record: &mut Option<String>,
-) -> Result<(), Error> {
+/// Fetches the current keys. If they are for other recipients, notes those and returns `None`.
+async fn fetch(service: &Service, published: &BTreeMap<String, u64>) -> Result<Option<BackupKeys>, Error> {
     let keys = service.environment.backup_keys().await?;
     // A restore takes CAs and revocations from the newest bundle, so an older one must not follow it.
     if is_outdated(&keys, published) {
@@ -140,8 +134,27 @@ async fn store_bundle(
         service.environment.reconnect_authority();
         return Err(Error::InvalidKeys("keys that are older than the published ones"));
     }
-    check_identity(service, &keys)?;
+    if keys.timeline_secret != service.secret.0 {
+        return Err(Error::InvalidKeys("another timeline secret; delete this Pod to begin a new timeline"));
+    }
 
+    let recipients = Recipients::new(&keys.recipients);
+    let bundle_id = recipients.bundle_id(&keys.bundle_id);
+    let are_unchanged = service.recipients.replace(recipients.clone()) == recipients;
+    Ok(are_unchanged.then_some(BackupKeys { bundle_id, ..keys }))
+}
+
+/// Stores a bundle with `keys` unless the timeline ends with them.
+///
+/// `stored_record` is the ID of the settings record in the last upload. A bundle's name lacks it, so a new
+/// process stores the record again.
+async fn store_bundle(
+    service: &Service,
+    session: &Session,
+    keys: BackupKeys,
+    unread: &mut Option<Unread>,
+    stored_record: &mut Option<String>,
+) -> Result<(), Error> {
     let now = whole_milliseconds(service.time().time);
     // A daily copy keeps the bundle as young as the newest base, so that no expiry rule takes it first.
     let interval = signed(service.settings.base_interval);
@@ -166,14 +179,6 @@ fn is_outdated(keys: &BackupKeys, published: &BTreeMap<String, u64>) -> bool {
     published.iter().any(|(set, known)| keys.generations.get(set).is_some_and(|offered| offered < known))
 }
 
-/// Rejects keys with another data identity than that of the timeline.
-fn check_identity(service: &Service, keys: &BackupKeys) -> Result<(), Error> {
-    if keys.identity.parse::<pki_age::Identity>()?.recipient() != service.key.identity.recipient() {
-        return Err(Error::InvalidKeys("another data identity; delete this Pod to begin a new timeline"));
-    }
-    Ok(())
-}
-
 /// Stores both copies of the bundle. `unread` remembers an upload that cannot be read back.
 async fn upload_bundle(
     service: &Service,
@@ -191,7 +196,7 @@ async fn upload_bundle(
         service.store()?.check_readable(&session.id, &last.path).await?;
     }
 
-    let bundle = decode_bundle(keys).ok_or(Error::InvalidKeys("a malformed key bundle"))?;
+    let bundle = seal_bundle(service, session, keys)?;
     let revision = session.connect(&*service.environment).await?.revision();
     // The numbers begin at 1, which revokes nothing.
     let admin_kubeconfig =
@@ -218,13 +223,15 @@ async fn upload_bundle(
     Ok(())
 }
 
-/// Returns the encrypted bundle, or `None` if the bundle or its ID is malformed.
-fn decode_bundle(keys: &BackupKeys) -> Option<bytes::Bytes> {
+/// Returns the bundle with `keys` and the data identity of the timeline.
+fn seal_bundle(service: &Service, session: &Session, keys: &BackupKeys) -> Result<bytes::Bytes, Error> {
     // The ID becomes a part of the object's name.
-    if !keys.bundle_id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    base64::engine::general_purpose::STANDARD.decode(&keys.bundle).ok().map(bytes::Bytes::from)
+    let has_valid_id = keys.bundle_id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let decoded = base64::engine::general_purpose::STANDARD.decode(&keys.encrypted_keys).ok();
+    let keys = decoded.filter(|_| has_valid_id).ok_or(Error::InvalidKeys("a malformed key bundle"))?;
+
+    let data_identity = service.secret.identity(&session.timeline.borrow().info);
+    Ok(KeyBundle { data_identity, keys }.seal(&service.recipients.borrow().parse()?)?.into())
 }
 
 /// Reports that the backup has these keys.

@@ -196,7 +196,8 @@ async fn delete_predecessors(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime
     let base = retention::oldest_needed(&session.timeline.borrow(), cutoff).cloned();
     let Some(base) = base else { return Ok(()) };
 
-    let ancestors = session.connect(&*verifier.service.environment).await?.names(ANCESTOR_PREFIX).await?;
+    let member = session.connect(&*verifier.service.environment).await?;
+    let ancestors = member.entries(ANCESTOR_PREFIX).await?.into_keys().collect();
     for info in retention::predecessors(&current, &store.timelines().await?, &ancestors) {
         let mut last_modified: Option<OffsetDateTime> = None;
         let old = store.scan(info, |_, time| last_modified = last_modified.max(Some(time))).await?;
@@ -238,7 +239,7 @@ async fn merge(service: &Service, session: &Session, merged_to: &mut i64) -> Res
     while !verifier.is_exhausted()
         && let Some(name) = segments.next()
     {
-        let read = verifier.store.read_segment(&session.id, name, &service.key.identity).await;
+        let read = verifier.store.read_segment(&session.id, name, &session.identity).await;
         if let Ok(revisions) = &read {
             append_new(&mut builder, revisions);
         }
@@ -293,7 +294,7 @@ async fn store_merged(verifier: &Verifier<'_>, builder: &mut SegmentBuilder) -> 
         return Ok(());
     }
 
-    let Some(sealed) = builder.seal(&service.key.identity)? else { return Ok(()) };
+    let Some(sealed) = builder.seal(&session.identity)? else { return Ok(()) };
     let segment = store.write_segment(&session.id, &sealed).await?;
     service.count_upload();
     session.change_timeline(|timeline| timeline.add_segment(segment));

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
+use pki_age::Identity;
 use time::OffsetDateTime;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -11,29 +12,42 @@ use crate::service::log::Log;
 use crate::service::session::Session;
 use crate::service::state::Service;
 use crate::service::witness::Witness;
-use crate::store::{StoreError, Timeline, TimelineInfo, whole_milliseconds};
+use crate::store::{DataKey, MAC_KEY_PREFIX, StoreError, Timeline, TimelineInfo, whole_milliseconds};
 
-/// Continues this control plane's newest timeline of this etcd cluster, or begins one. `diverged`
-/// is the ID of a timeline whose history etcd no longer has, and which is therefore not continued.
-pub(crate) async fn open(service: &Service, diverged: Option<&str>) -> Result<Session, Error> {
+/// Continues this control plane's newest timeline of this etcd cluster, or begins one. `ended`
+/// is the ID of the previous session's timeline, which is not continued.
+pub(crate) async fn open(service: &Service, ended: Option<&str>) -> Result<Session, Error> {
+    let member = service.environment.connect().await?;
+    let etcd_cluster_id = member.cluster_id();
+    for (timeline, encoded) in member.entries(MAC_KEY_PREFIX).await? {
+        // Without its key, a timeline is only kept for longer.
+        if let Some(key) = DataKey::import_mac(&encoded) {
+            service.inherit_key(&timeline, key);
+        }
+    }
+
     let store = service.store()?;
     let mut timelines = store.timelines().await?;
     timelines.retain(|info| info.cluster == service.settings.cluster);
-    let etcd_cluster_id = service.environment.connect().await?.cluster_id();
     service.read_store_clock().await?;
 
     let own = timelines.iter().rfind(|it| it.etcd_cluster_id == etcd_cluster_id && it.owner == service.owner);
-    let timeline = match own {
-        Some(info) if diverged != Some(info.to_string().as_str()) => store.timeline(info.clone()).await?,
-        _ => new_timeline(service, etcd_cluster_id, timelines.last()),
+    let continued = match own {
+        Some(info) if ended != Some(info.to_string().as_str()) => Some(store.timeline(info.clone()).await?),
+        _ => None,
     };
+    let timeline = continued
+        .filter(|timeline| has_current_key(service, timeline))
+        .unwrap_or_else(|| new_timeline(service, etcd_cluster_id, timelines.last()));
     let last_active = timeline.last_active().unwrap_or(timeline.info.created);
     service.clock.borrow_mut().has_passed(last_active, service.now());
 
-    let log = stored_log(service, &timeline).await?;
+    let identity = store.identity(&timeline.id)?;
+    let log = stored_log(service, &timeline, &identity).await?;
     tracing::info!(timeline = timeline.id, after = log.received(), "backing up");
     Ok(Session {
         id: timeline.id.clone(),
+        identity,
         timeline: watch::Sender::new(timeline),
         restorable_at: Cell::new(log.complete_at()),
         coverage: RefCell::default(),
@@ -44,6 +58,12 @@ pub(crate) async fn open(service: &Service, diverged: Option<&str>) -> Result<Se
         deletions: Mutex::default(),
         ended: CancellationToken::new(),
     })
+}
+
+/// Whether only the current recipients can read `timeline`.
+fn has_current_key(service: &Service, timeline: &Timeline) -> bool {
+    let has_own_key = service.secret.key(&timeline.info).owns(&timeline.id);
+    has_own_key && service.recipients.borrow().are_those_of(timeline)
 }
 
 /// Returns an empty timeline that sorts after `newest`, even if the clock is behind.
@@ -57,7 +77,7 @@ fn new_timeline(service: &Service, etcd_cluster_id: u64, newest: Option<&Timelin
         // Set by `tag_timeline`.
         tag: String::new(),
     };
-    Timeline::new(service.key.tag_timeline(info))
+    Timeline::new(service.secret.key(&info).tag_timeline(info))
 }
 
 /// The last time at which a base or a checkpoint shows that the backup had all changes.
@@ -68,7 +88,7 @@ fn last_complete(timeline: &Timeline) -> Option<OffsetDateTime> {
 }
 
 /// Returns a log that continues after the last stored revision.
-async fn stored_log(service: &Service, timeline: &Timeline) -> Result<Log, Error> {
+async fn stored_log(service: &Service, timeline: &Timeline, identity: &Identity) -> Result<Log, Error> {
     let base_revisions = timeline.bases.iter().map(|base| base.manifest.point.revision);
     let last = base_revisions.fold(timeline.last_logged(), i64::max);
     let mut complete_at = last_complete(timeline);
@@ -80,12 +100,11 @@ async fn stored_log(service: &Service, timeline: &Timeline) -> Result<Log, Error
         && let Some(segment) =
             timeline.segments.iter().rfind(|it| (it.name.first..=it.name.last).contains(&wanted))
     {
-        let revisions =
-            match service.store()?.read_segment(&timeline.id, segment.name, &service.key.identity).await {
-                // The witness stays shorter. The next verification reports the damage.
-                Err(StoreError::Damaged { .. }) => break,
-                read => read?,
-            };
+        let revisions = match service.store()?.read_segment(&timeline.id, segment.name, identity).await {
+            // The witness stays shorter. The next verification reports the damage.
+            Err(StoreError::Damaged { .. }) => break,
+            read => read?,
+        };
         for revision in revisions.iter().rev() {
             witness.prepend(revision.number, &revision.changes);
             complete_at = complete_at.max(Some(revision.not_before));

@@ -1,15 +1,13 @@
 //! Starts the service, and connects it to etcd, the store and the certificate-authority.
 
 use std::cell::Cell;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use base_names::objects::PAUSE_RECORD_KEY;
 use base_names::{Component, ReleaseObjects, is_dns_label, ports};
-use base_telemetry::error_chain;
-use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use base_wait::{Pace, Progress, wait_for};
 use futures_util::FutureExt as _;
 use futures_util::future::select_ok;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -19,7 +17,6 @@ use net::management_api::{ManagementApi, merge_patch};
 use pki_certificates::{
     Authority, AuthorityClient, BackupKeys, Profile, PublishedGenerations, RuntimeDirectory,
 };
-use sha2::{Digest as _, Sha256};
 use supervisor_runtime::config::process::Location;
 use supervisor_runtime::config::{Config, ConfigError, ensure, required};
 use supervisor_runtime::{
@@ -32,11 +29,9 @@ use crate::service::environment::{Environment, Member, RecordedRetention};
 use crate::service::error::Error;
 use crate::service::etcd::Connection;
 use crate::service::state::{Service, Settings};
-use crate::service::{control, settings_record, tasks};
-use crate::store::{DataKey, Store, StoreConfig, StoreError};
-
-/// The file in the runtime directory that caches the [`WriterInputs`].
-const SOURCE_FILE: &str = "backup-source.json";
+use crate::service::writer::{OwnerConfigMap, WriterLookup, fetch_keys};
+use crate::service::{control, earlier_backup, settings_record, tasks};
+use crate::store::{Store, StoreConfig, StoreError};
 
 impl supervisor_runtime::Service for Settings {
     fn new(config: &Config) -> Result<Self, RuntimeError> {
@@ -69,6 +64,10 @@ impl supervisor_runtime::Service for Settings {
             shared_keys: &[],
             bundles: &[(Authority::Etcd, OwnClient)],
         }
+    }
+
+    async fn while_bootstrapping(&self, context: &Context) {
+        Box::pin(earlier_backup::check_for_release(self, context)).await;
     }
 
     async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
@@ -107,7 +106,7 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
     let pace = Pace { probe_timeout: Duration::from_secs(15), ..Pace::EAGER };
     let progress = Waiting { context: &context, state: State::Waiting };
     let loaded = wait_for(&mut lookup, pace, &progress);
-    let Some(Writer { key, owner }) = stop.run_until_cancelled(loaded).await else { return Ok(()) };
+    let Some(writer) = stop.run_until_cancelled(loaded).await else { return Ok(()) };
 
     let registry = context.registry.clone();
     let record = SettingsCheck::new(&context)?.map(|check| check.record);
@@ -119,7 +118,7 @@ async fn run(settings: Settings, context: Context, stop: CancellationToken) -> R
         endpoint: Cell::default(),
         stop: stop.clone(),
     };
-    let service = Service::new(settings, Box::new(process), registry, key, owner);
+    let service = Service::new(settings, Box::new(process), registry, writer);
 
     tokio::select! {
         () = Box::pin(tasks::run(&service, &stop)) => Ok(()),
@@ -184,7 +183,7 @@ impl Environment for Process {
     }
 
     async fn backup_keys(&self) -> Result<BackupKeys, Error> {
-        Ok(self.authority.backup_keys().await?)
+        fetch_keys(&self.context, &self.authority).await
     }
 
     fn reconnect_authority(&self) {
@@ -246,98 +245,6 @@ async fn confirm_fenced_pause(context: &Context) {
 
     if let Ok(Some(Fence::Move { values: Some(_) })) = Fence::read(&api, &release.cluster_record()).await {
         write_pause_record(&api, &release, None).await;
-    }
-}
-
-/// Who writes the backup.
-struct Writer {
-    key: DataKey,
-    /// The number that tells this control plane from copies of its volumes.
-    owner: u64,
-}
-
-/// The texts from which a [`Writer`] is derived.
-struct WriterInputs {
-    data_identity: String,
-    /// The UID of the [`OwnerConfigMap`], or else the host name and the runtime directory.
-    installation: String,
-}
-
-/// The ConfigMap whose UID identifies this control plane.
-struct OwnerConfigMap {
-    api: ManagementApi,
-    name: String,
-}
-
-/// Finds the [`Writer`] at the start of the service.
-struct WriterLookup<'a> {
-    context: &'a Context,
-    authority: &'a AuthorityClient,
-    owner_config_map: Option<OwnerConfigMap>,
-}
-
-impl WriterLookup<'_> {
-    async fn fetch(&self) -> Result<WriterInputs, Error> {
-        let data_identity = self.authority.backup_keys().await?.identity;
-        let installation = if let Some(OwnerConfigMap { api, name }) = &self.owner_config_map {
-            let found = net::management_api::find::<ConfigMap>(api, name).await?;
-            found.and_then(|it| it.metadata.uid).ok_or_else(|| Error::NoOwner(name.clone()))?
-        } else {
-            let host = nix::unistd::gethostname().unwrap_or_default();
-            format!("{}:{}", host.display(), self.context.paths.runtime_directory().display())
-        };
-        Ok(WriterInputs { data_identity, installation })
-    }
-
-    /// Fetches the inputs, and derives the writer. Falls back to the last inputs, so that a container
-    /// can restart during an outage of the certificate-authority or the management API.
-    async fn load(&self) -> Result<Writer, Error> {
-        let path = self.context.paths.runtime_directory().join(SOURCE_FILE);
-        let WriterInputs { data_identity, installation } = match self.fetch().await {
-            Ok(fetched) => {
-                fetched.write_cache(&path)?;
-                fetched
-            }
-            Err(error) => WriterInputs::read_cache(&path).ok_or(error)?,
-        };
-
-        let key: DataKey = data_identity.parse()?;
-        // Objects for another identity cannot be read, so they must be in another timeline.
-        let hash = Sha256::digest(format!("{installation}\n{}", key.identity.recipient()));
-        let owner = hash.iter().take(8).fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
-        Ok(Writer { key, owner })
-    }
-}
-
-impl WriterInputs {
-    /// Stores both texts as a JSON list.
-    fn write_cache(&self, path: &Path) -> Result<(), Error> {
-        // Strings cannot fail to serialize.
-        let json = serde_json::to_vec(&(&self.data_identity, &self.installation)).unwrap_or_default();
-        base_fs::write_private(path, &json)?;
-        Ok(())
-    }
-
-    /// Returns `None` if the file is missing or unusable.
-    fn read_cache(path: &Path) -> Option<Self> {
-        let json = base_fs::read_private(path, 64 * 1024).ok()?;
-        let (data_identity, installation) = serde_json::from_slice(&json).ok()?;
-        Some(Self { data_identity, installation })
-    }
-}
-
-impl Condition for WriterLookup<'_> {
-    type Output = Writer;
-
-    fn awaits(&self) -> String {
-        "the key that encrypts backups".to_owned()
-    }
-
-    async fn check(&mut self) -> CheckResult<Self::Output> {
-        match self.load().await {
-            Ok(loaded) => CheckResult::Met(loaded),
-            Err(error) => CheckResult::NotYet(error_chain(&error)),
-        }
     }
 }
 

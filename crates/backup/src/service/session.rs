@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
+use pki_age::Identity;
 use time::OffsetDateTime;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -15,6 +16,8 @@ use crate::store::{Range, Timeline};
 pub(crate) struct Session {
     /// The ID of the timeline.
     pub(crate) id: String,
+    /// The data identity of the timeline.
+    pub(crate) identity: Identity,
     /// What the store has, as of the last listing and the writes since.
     pub(crate) timeline: watch::Sender<Timeline>,
     /// Cached until the timeline changes.
@@ -28,7 +31,7 @@ pub(crate) struct Session {
     pub(crate) bases: Mutex<()>,
     /// Held while objects are deleted or must stay.
     pub(crate) deletions: Mutex<()>,
-    /// Canceled when etcd no longer has this timeline's history.
+    /// Canceled when the timeline is no longer continued.
     pub(crate) ended: CancellationToken,
 }
 

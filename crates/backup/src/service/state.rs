@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base_telemetry::error_chain;
@@ -15,9 +16,11 @@ use tokio::time::Instant;
 use crate::service::clock::{Clock, Moment, Reading};
 use crate::service::environment::Environment;
 use crate::service::error::Error;
+use crate::service::recipients::Recipients;
 use crate::service::revocation::Revocation;
 use crate::service::session::Session;
-use crate::store::{DataKey, Store, StoreConfig, StoreError};
+use crate::service::writer::Writer;
+use crate::store::{DataKey, Store, StoreConfig, StoreError, TimelineSecret};
 
 /// The longest pause between attempts, before jitter. With jitter, the store is tried again at most
 /// 4 s after it has returned.
@@ -84,7 +87,12 @@ pub(crate) struct Service {
     pub(crate) settings: Settings,
     pub(crate) environment: Box<dyn Environment>,
     pub(crate) registry: StatusRegistry,
-    pub(crate) key: DataKey,
+    pub(crate) secret: TimelineSecret,
+    /// The keys of the timelines that `secret` does not give: the shared key, and those that restores have
+    /// passed on.
+    earlier_keys: RefCell<Vec<Arc<DataKey>>>,
+    /// The recipients that the certificate-authority has last reported.
+    pub(crate) recipients: RefCell<Recipients>,
     /// The number in the names of timelines that tells this control plane from copies of its
     /// volumes.
     pub(crate) owner: u64,
@@ -109,14 +117,15 @@ impl Service {
         settings: Settings,
         environment: Box<dyn Environment>,
         registry: StatusRegistry,
-        key: DataKey,
-        owner: u64,
+        Writer { shared_key, secret, owner, recipients }: Writer,
     ) -> Self {
         Self {
             settings,
             environment,
             registry,
-            key,
+            secret,
+            earlier_keys: RefCell::new(vec![Arc::new(shared_key)]),
+            recipients: RefCell::new(recipients),
             owner,
             session: RefCell::default(),
             uploads: Cell::default(),
@@ -155,9 +164,18 @@ impl Service {
     /// Returns the cached client of the store, or creates one.
     pub(crate) fn store(&self) -> Result<Store, StoreError> {
         let mut cached = self.store.borrow_mut();
-        match &*cached {
-            Some(store) => Ok(store.clone()),
-            None => Ok(cached.insert(self.environment.open_store()?.with_key(&self.key)).clone()),
+        let store = match &*cached {
+            Some(store) => store.clone(),
+            None => cached.insert(self.environment.open_store()?).clone(),
+        };
+        Ok(Store { keys: self.earlier_keys.borrow().clone(), secret: Some(self.secret.clone()), ..store })
+    }
+
+    /// Adds the `key` of `timeline`, unless one is known.
+    pub(crate) fn inherit_key(&self, timeline: &str, key: DataKey) {
+        let mut keys = self.earlier_keys.borrow_mut();
+        if key.owns(timeline) && !keys.iter().any(|known| known.owns(timeline)) {
+            keys.push(Arc::new(key));
         }
     }
 

@@ -36,12 +36,12 @@ async fn shut_down(service: &Service, stop: &CancellationToken) {
     }
 }
 
-/// Writes one timeline until etcd has another history, and then begins the next.
+/// Writes one timeline until it ends, and then begins the next.
 async fn run_sessions(service: &Service) -> std::convert::Infallible {
     // The ID of the previous timeline, which must not be continued.
-    let mut diverged = None;
+    let mut ended = None;
     loop {
-        let open = async || open::open(service, diverged.as_deref()).await;
+        let open = async || open::open(service, ended.as_deref()).await;
         let session = Rc::new(service.retry(Task::Open, open).await);
         service.session.replace(Some(Rc::clone(&session)));
 
@@ -53,23 +53,33 @@ async fn run_sessions(service: &Service) -> std::convert::Infallible {
 
         service.session.take();
         service.failures.take();
-        diverged = Some(session.id.clone());
+        ended = Some(session.id.clone());
     }
 }
 
-/// Runs all tasks of a session except the upload, until etcd has another history. Then waits for the
+/// Runs all tasks of a session except the upload, until the timeline ends. Then waits for the
 /// upload of the rest of the log.
 async fn write_timeline(service: &Service, session: &Session) {
     tokio::select! {
-        () = follow::follow(service, session) => {}
-        never = keys::store_bundles(service, session) => match never {},
+        () = follow::follow(service, session) => log_other_history(service, session),
+        () = keys::store_bundles(service, session) => {
+            tracing::info!(timeline = session.id, "the recipients have changed; beginning a new timeline");
+        }
+        () = newer_timeline::monitor(service, session) => {
+            tracing::info!(timeline = session.id, "another etcd-backup has left a newer timeline; moving on");
+        }
         never = bases::take_bases(service, session) => match never {},
-        never = newer_timeline::monitor(service, session) => match never {},
         never = maintenance::monitor_clocks(service) => match never {},
         never = maintenance::maintain(service, session) => match never {},
     }
-
     session.ended.cancel();
+
+    // etcd may no longer have the changes that wait in the log, so they are stored first.
+    // Waiting costs nothing, because a new timeline needs the store too.
+    upload::drain(session).await;
+}
+
+fn log_other_history(service: &Service, session: &Session) {
     if service.expects_restore.take() {
         tracing::info!(timeline = session.id, "etcd was restored; beginning a new timeline");
     } else {
@@ -78,10 +88,6 @@ async fn write_timeline(service: &Service, session: &Session) {
             "etcd may have been restored or rolled back; beginning a new timeline"
         );
     }
-
-    // etcd no longer has the changes that wait in the log, so they are stored first.
-    // Waiting costs nothing, because a new timeline needs the store too.
-    upload::drain(session).await;
 }
 
 /// Gives the running tasks time to store the last changes and a pending revocation. Returns whether

@@ -40,7 +40,7 @@ pub(crate) async fn upload(service: &Service, session: &Session) -> Infallible {
 }
 
 async fn upload_next(service: &Service, session: &Session) -> Result<(), Error> {
-    let Some(sealed) = session.change_log(|log| log.next_segment(&service.key.identity))? else {
+    let Some(sealed) = session.change_log(|log| log.next_segment(&session.identity))? else {
         return Ok(());
     };
 

@@ -30,7 +30,7 @@ pub(crate) async fn verify_all(service: &Service, session: &Session) -> Result<R
 
     let _exclusive = session.deletions.lock().await;
     let timeline = session.timeline.borrow().clone();
-    let verification = verifier.store.verify(&timeline, &service.key.identity).await?;
+    let verification = verifier.store.verify(&timeline, &session.identity).await?;
     // Reports and excludes each damaged object. Any other failure ends the verification.
     for (path, error) in &verification.failures {
         verifier.record_read(path, Err(error.clone())).await?;
@@ -172,13 +172,13 @@ impl<'a> Verifier<'a> {
 
     /// Reads a base back, and excludes it if it is damaged. Returns whether it is intact.
     pub(crate) async fn verify_base(&mut self, base: &Base) -> Result<bool, Error> {
-        let read = self.store.verify_base(&self.session.id, base, &self.service.key.identity).await;
+        let read = self.store.verify_base(&self.session.id, base, &self.session.identity).await;
         self.record_read(&base.name.data_path(), read).await
     }
 
     /// Reads a segment back, and excludes it if it is damaged. Returns whether it is intact.
     pub(crate) async fn verify_segment(&mut self, segment: &Segment) -> Result<bool, Error> {
-        let read = self.store.read_segment(&self.session.id, segment.name, &self.service.key.identity).await;
+        let read = self.store.read_segment(&self.session.id, segment.name, &self.session.identity).await;
         self.record_read(&segment.name.path(), read.map(drop)).await
     }
 

@@ -143,7 +143,7 @@ impl BaseWriter {
             context,
         };
         let json = manifest
-            .to_json(store.key(&timeline)?, &timeline, name)
+            .to_json(&*store.key(&timeline)?, &timeline, name)
             .map_err(|it| cannot_encode(&parts.object, &it))?;
         let base = Base { name, manifest };
 

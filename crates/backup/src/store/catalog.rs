@@ -25,8 +25,8 @@ pub struct Timeline {
     pub id: String,
     /// What that name says.
     pub info: TimelineInfo,
-    /// Which of the client's data keys authenticates the timeline. Restores keep a cluster's key.
-    pub key_index: usize,
+    /// Equal in all timelines of one cluster, and in those of its restores.
+    pub lineage: String,
     /// The complete bases, oldest first.
     pub bases: Vec<Base>,
     /// The segments, ordered by name. They may overlap.
@@ -186,9 +186,9 @@ pub struct Gap {
 }
 
 impl Catalog {
-    /// The highest revision that any timeline with the data key of `own` mentions, or 0.
+    /// The highest revision that any timeline with the lineage of `own` mentions, or 0.
     pub fn highest_revision(&self, own: &Timeline) -> i64 {
-        let related = self.timelines.iter().filter(|it| it.key_index == own.key_index);
+        let related = self.timelines.iter().filter(|it| it.lineage == own.lineage);
         related.map(Timeline::highest_revision).max().unwrap_or_default()
     }
 }
@@ -199,7 +199,7 @@ impl Timeline {
         Self {
             id: info.to_string(),
             info,
-            key_index: 0,
+            lineage: String::new(),
             bases: Vec::new(),
             segments: Vec::new(),
             bundles: Vec::new(),
@@ -334,6 +334,12 @@ impl Timeline {
         let segments = self.segments.iter().map(|segment| segment.name.until);
         let checkpoints = self.checkpoints.iter().map(|checkpoint| checkpoint.time);
         bases.chain(segments).chain(checkpoints).max()
+    }
+
+    /// Whether the timeline was still written after `later` began, by another control plane. One control
+    /// plane writes two timelines at once while a rollout of etcd-backup changes the key.
+    pub(crate) fn runs_beside(&self, later: &TimelineInfo) -> bool {
+        self.info.owner != later.owner && self.last_active().is_some_and(|active| active > later.created)
     }
 
     /// The time of the last checkpoint at `revision`.

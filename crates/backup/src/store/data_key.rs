@@ -1,10 +1,12 @@
-//! The key with which a cluster authenticates its backup (`docs/design/backup.md#authentication`).
-//! No I/O.
+//! The keys that encrypt and authenticate a timeline (`docs/design/backup.md#timeline-keys`). No I/O.
 
 use std::str::FromStr;
 
 use aws_lc_rs::{constant_time, hkdf, hmac};
-use pki_age::{AgeError, Identity};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use pki_age::{AgeError, Identity, KeyBundle};
+use serde::Deserialize;
 
 use crate::store::layout::TimelineInfo;
 
@@ -22,24 +24,97 @@ pub(crate) enum Subject<'a> {
     Content(&'a str, &'a str, &'a [u8]),
 }
 
-/// A cluster's data identity, and the HMAC key that is derived from it. `FromStr` takes the identity.
+/// The secret from which a control plane derives the data identity of each of its timelines.
+#[derive(Clone)]
+pub(crate) struct TimelineSecret(pub(crate) String);
+
+impl TimelineSecret {
+    /// The data identity of the timeline with this name, as text.
+    pub(crate) fn identity(&self, timeline: &TimelineInfo) -> String {
+        let name = timeline.without_tag();
+        Identity::text_from_seed(&derive(&self.0, &["pilothouse timeline identity ", &name]))
+    }
+
+    pub(crate) fn key(&self, timeline: &TimelineInfo) -> DataKey {
+        DataKey::of_identity(self.identity(timeline))
+    }
+}
+
+/// HKDF-SHA256 with an empty salt. The info is the concatenation of its parts.
+fn derive(secret: &str, info: &[&str]) -> [u8; 32] {
+    let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(secret.as_bytes());
+    let info: Vec<_> = info.iter().map(|part| part.as_bytes()).collect();
+
+    let mut derived = [0; 32];
+    #[expect(clippy::expect_used, reason = "HKDF fails only for another length than that of the hash")]
+    secret.expand(&info, hkdf::HKDF_SHA256).and_then(|key| key.fill(&mut derived)).expect("32 bytes fit");
+    derived
+}
+
+/// The HMAC key of a timeline, and the data identity from which it is derived. `FromStr` takes the identity.
 #[derive(Clone)]
 pub(crate) struct DataKey {
-    pub(crate) identity: Identity,
+    /// `None` if the holder may list and delete the timeline, but not read it.
+    pub(crate) identity_text: Option<String>,
+    /// The [`pki_certificates::lineage`] of the timeline. Empty in etcd-backup, which has the keys of only
+    /// one cluster.
+    pub(crate) lineage: String,
+    mac_bytes: [u8; 32],
     mac: hmac::Key,
+}
+
+/// The fields of a bundle's keys that say which cluster they belong to.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Descent {
+    data_identity: String,
+    lineage: Option<String>,
 }
 
 impl FromStr for DataKey {
     type Err = AgeError;
 
     fn from_str(text: &str) -> Result<Self, AgeError> {
-        let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(text.as_bytes());
-        let mac = secret.expand(&[b"pilothouse backup authentication"], hmac::HMAC_SHA256);
-        Ok(Self { identity: text.parse()?, mac: mac.map_err(|_| AgeError::InvalidIdentity)?.into() })
+        text.parse::<Identity>().map(|_| Self::of_identity(text.to_owned()))
     }
 }
 
 impl DataKey {
+    fn of_identity(text: String) -> Self {
+        let mac = Self::of_mac(derive(&text, &["pilothouse backup authentication"]));
+        Self { identity_text: Some(text), ..mac }
+    }
+
+    fn of_mac(mac_bytes: [u8; 32]) -> Self {
+        let mac = hmac::Key::new(hmac::HMAC_SHA256, &mac_bytes);
+        Self { identity_text: None, lineage: String::new(), mac_bytes, mac }
+    }
+
+    /// Returns the key in a key bundle. `None` if it is no bundle, or if `operator` does not open it.
+    pub(crate) fn in_bundle(bundle: &[u8], operator: &Identity) -> Option<Self> {
+        let KeyBundle { data_identity, keys } = KeyBundle::open(bundle, operator).ok()?;
+
+        // Keys in an unknown format are related to no other timeline. Their reader reports the format.
+        let descent = serde_json::from_slice(&operator.decrypt(&keys).ok()?)
+            .unwrap_or_else(|_| Descent { data_identity: data_identity.clone(), lineage: None });
+        let lineage = pki_certificates::lineage(descent.lineage.as_deref(), &descent.data_identity);
+        Some(Self { lineage, ..data_identity.parse().ok()? })
+    }
+
+    /// Encodes the HMAC key, from which the data identity cannot be computed.
+    pub(crate) fn export_mac(&self) -> String {
+        STANDARD.encode(self.mac_bytes)
+    }
+
+    /// Decodes the result of [`Self::export_mac`].
+    pub(crate) fn import_mac(encoded: &[u8]) -> Option<Self> {
+        Some(Self::of_mac(STANDARD.decode(encoded).ok()?.try_into().ok()?))
+    }
+
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        self.identity_text.as_ref()?.parse().ok()
+    }
+
     pub(crate) fn tag(&self, subject: Subject<'_>) -> String {
         let parts: &[&[u8]] = match subject {
             Subject::Timeline(name) => &[b"timeline", name.as_bytes()],

@@ -45,7 +45,8 @@ fn key() -> DataKey {
 
 async fn store_with(manifest: &str, segment: &[u8]) -> Store {
     let compressed = zstd::encode_all(segment, 1).unwrap();
-    let mut segment = pki_age::encrypt(&[key().identity.recipient().clone()], &compressed).unwrap();
+    let mut segment =
+        pki_age::encrypt(&[key().identity().unwrap().recipient().clone()], &compressed).unwrap();
     segment.extend(key().tag(Subject::Content(TIMELINE, SEGMENT, &segment)).into_bytes());
 
     let store = Store::in_memory(&key());
@@ -72,8 +73,11 @@ async fn format_1_is_stable() {
             .unwrap();
     assert_eq!(written, MANIFEST_1.parse::<Value>().unwrap());
 
-    let revision =
-        store.read_segment(TIMELINE, plan.segments[0].name, &key().identity).await.unwrap().remove(0);
+    let revision = store
+        .read_segment(TIMELINE, plan.segments[0].name, &key().identity().unwrap())
+        .await
+        .unwrap()
+        .remove(0);
     assert!(revision.not_before < revision.time && revision.time < revision.not_after);
     let changes = [
         Change { key: "x".into(), value: None, lease: None },
@@ -84,7 +88,11 @@ async fn format_1_is_stable() {
 
     let mut builder = SegmentBuilder::default();
     builder.push(&revision);
-    let written = key().identity.decrypt(&builder.seal(&key().identity).unwrap().unwrap().content).unwrap();
+    let written = key()
+        .identity()
+        .unwrap()
+        .decrypt(&builder.seal(&key().identity().unwrap()).unwrap().unwrap().content)
+        .unwrap();
     assert_eq!(zstd::decode_all(&written[..]).unwrap(), SEGMENT_2);
 }
 
@@ -97,7 +105,9 @@ async fn a_newer_format_is_an_error_and_not_damage() {
         vec![store.catalog().await.unwrap_err(), store.timeline(info.clone()).await.unwrap_err()];
 
     let store = store_with(MANIFEST_1, b"PHLOG003").await;
-    errors.push(store.verify(&store.timeline(info).await.unwrap(), &key().identity).await.unwrap_err());
+    errors.push(
+        store.verify(&store.timeline(info).await.unwrap(), &key().identity().unwrap()).await.unwrap_err(),
+    );
     for error in errors {
         assert!(matches!(error, StoreError::Newer { .. }) && error.unreadable_path().is_none(), "{error}");
     }
@@ -120,6 +130,7 @@ async fn content_from_another_timeline_is_damage() {
         store.put(&info.to_string(), path, store.read(TIMELINE, path).await.unwrap().into()).await.unwrap();
     }
 
-    let verified = store.verify(&store.timeline(info).await.unwrap(), &key().identity).await.unwrap();
+    let verified =
+        store.verify(&store.timeline(info).await.unwrap(), &key().identity().unwrap()).await.unwrap();
     assert_eq!(verified.timeline.damaged, [(MANIFEST.to_owned(), 2), (SEGMENT.to_owned(), 3)]);
 }

@@ -29,6 +29,10 @@ pub(crate) const DAMAGED: &str = ".damaged";
 /// restore adds one key, whose value describes the restored state.
 pub(crate) const ANCESTOR_PREFIX: &str = "/pilothouse/restored-from/";
 
+/// The prefix of the etcd keys in which a restore passes on the HMAC key of each earlier timeline. They
+/// let the restored cluster list those timelines and delete them, but not read them.
+pub(crate) const MAC_KEY_PREFIX: &str = "/pilothouse/timeline-keys/";
+
 /// Rounds down to the precision of names and segments.
 pub(crate) fn whole_milliseconds(time: OffsetDateTime) -> OffsetDateTime {
     from_milliseconds(milliseconds(time)).unwrap_or(time)

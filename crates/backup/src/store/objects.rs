@@ -17,7 +17,7 @@ use crate::store::data_key::TAG_LENGTH;
 use crate::store::layout::DAMAGED;
 use crate::store::{
     BundleName, Catalog, Checkpoint, DataKey, Listing, Revision, SealedSegment, Segment, SegmentName,
-    StoreConfig, StoreError, StoreUrl, Subject, Target, Timeline,
+    StoreConfig, StoreError, StoreUrl, Subject, Target, Timeline, TimelineInfo, TimelineSecret,
 };
 
 /// The folder next to the timelines in which [`Store::probe_clock`] writes.
@@ -29,6 +29,8 @@ pub struct Store {
     pub(crate) url: StoreUrl,
     pub(crate) objects: Arc<dyn ObjectStore>,
     pub(crate) keys: Vec<Arc<DataKey>>,
+    /// In etcd-backup, the secret that gives the keys of its own timelines.
+    pub(crate) secret: Option<TimelineSecret>,
 }
 
 impl fmt::Debug for Store {
@@ -89,7 +91,7 @@ impl Store {
     pub fn open(config: &StoreConfig) -> Result<Self, StoreError> {
         let url = config.url.clone();
         match crate::store::connect::connect(config) {
-            Ok(objects) => Ok(Self { url, objects, keys: Vec::new() }),
+            Ok(objects) => Ok(Self { url, objects, keys: Vec::new(), secret: None }),
             Err(error) => {
                 Err(StoreError::Open { url: url.to_string(), reason: base_telemetry::error_chain(&error) })
             }
@@ -99,33 +101,38 @@ impl Store {
     /// Uses an existing client. `url` names the store in messages.
     #[cfg(test)]
     pub(crate) fn with_client(url: StoreUrl, objects: Arc<dyn ObjectStore>) -> Self {
-        Self { url, objects, keys: Vec::new() }
+        Self { url, objects, keys: Vec::new(), secret: None }
     }
 
     #[cfg(test)]
     pub(crate) fn in_memory(key: &DataKey) -> Self {
         Self::with_client("memory".parse().unwrap(), Arc::new(object_store::memory::InMemory::new()))
-            .with_key(key)
+            .with_key(key.clone())
     }
 
-    /// Returns a client for the timelines of one cluster.
-    pub(crate) fn with_key(self, key: &DataKey) -> Self {
-        Self { keys: vec![Arc::new(key.clone())], ..self }
-    }
-
-    /// The position in `self.keys` of the data key that authenticates `timeline`.
-    pub(crate) fn key_index(&self, timeline: &str) -> Result<usize, StoreError> {
-        let found = self.keys.iter().position(|key| key.owns(timeline));
-        found.ok_or_else(|| StoreError::NoKey { object: self.url.object(timeline) })
+    /// Adds a data key, which takes precedence over the known ones.
+    pub(crate) fn with_key(mut self, key: DataKey) -> Self {
+        self.keys.insert(0, Arc::new(key));
+        self
     }
 
     /// Whether one of the data keys authenticates `timeline`.
     pub(crate) fn has_key(&self, timeline: &str) -> bool {
-        self.key_index(timeline).is_ok()
+        self.key(timeline).is_ok()
     }
 
-    pub(crate) fn key(&self, timeline: &str) -> Result<&DataKey, StoreError> {
-        Ok(&self.keys[self.key_index(timeline)?])
+    /// The data key that authenticates `timeline`.
+    pub(crate) fn key(&self, timeline: &str) -> Result<Arc<DataKey>, StoreError> {
+        let derived = self.secret.as_ref().zip(TimelineInfo::parse(timeline));
+        let derived = derived.map(|(secret, info)| Arc::new(secret.key(&info)));
+
+        let found = derived.iter().chain(&self.keys).find(|key| key.owns(timeline));
+        found.cloned().ok_or_else(|| StoreError::NoKey { object: self.url.object(timeline) })
+    }
+
+    /// The data identity that decrypts `timeline`.
+    pub fn identity(&self, timeline: &str) -> Result<Identity, StoreError> {
+        self.key(timeline)?.identity().ok_or_else(|| StoreError::NoKey { object: self.url.object(timeline) })
     }
 
     /// The full name of an object below the store's prefix, including its tag.

@@ -182,8 +182,8 @@ impl Catalog {
     /// abandoned history unnoticed. The plan is rejected if an older timeline could be meant.
     pub fn plan(&self, source: Option<&str>, target: Target) -> Result<Plan, PlanError> {
         let selected = self.select(source)?;
-        // A timeline with another data key is another cluster's, whatever times its names claim.
-        let has_several_keys = selected.windows(2).any(|pair| pair[0].key_index != pair[1].key_index);
+        // A timeline with another lineage is another cluster's, whatever times its names claim.
+        let has_several_lineages = selected.windows(2).any(|pair| pair[0].lineage != pair[1].lineage);
 
         let mut errors = Vec::new();
         for (index, &timeline) in selected.iter().enumerate().rev() {
@@ -197,7 +197,7 @@ impl Catalog {
             };
 
             let older = &selected[..index];
-            if has_several_keys || older.iter().any(|it| it.competes_with(timeline, target)) {
+            if has_several_lineages || older.iter().any(|it| it.competes_with(timeline, target)) {
                 let known: Vec<_> = selected.iter().copied().map(Timeline::describe).collect();
                 return Err(PlanError::AmbiguousTimeline { known: known.join("; ") });
             }
@@ -245,14 +245,22 @@ impl Timeline {
         &self,
         current: impl IntoIterator<Item = &'a Self>,
         source: Option<&str>,
+        target: Target,
         accepted: &AcceptedChanges,
     ) -> Result<(), PlanError> {
+        // A new key divides one history into two timelines. An operator who names a point in that history
+        // means to drop what follows it, as within one timeline.
+        let is_same_history = |other: &Self| {
+            (other.info.owner, other.info.etcd_cluster_id) == (self.info.owner, self.info.etcd_cluster_id)
+        };
+
         // An operator can name this timeline only after it has begun, as for a move back. That
         // choice already passes over the timelines that had ended by then.
         let is_named = source == Some(&self.id);
         let newest_dropped = current
             .into_iter()
             .filter(|other| other.id != self.id)
+            .filter(|other| target == Target::Latest || !is_same_history(other))
             .filter(|other| !(is_named && other.ended_before(self.info.created)))
             .max_by_key(|other| other.info.created);
 
@@ -279,8 +287,7 @@ impl Timeline {
         if matches!(target, Target::Revision(_)) {
             return self.plan(target).is_ok();
         }
-        let overlaps = self.last_active().is_some_and(|active| active > newer.info.created);
-        overlaps || self.highest_revision() > newer.highest_revision()
+        self.runs_beside(&newer.info) || self.highest_revision() > newer.highest_revision()
     }
 
     fn describe(&self) -> String {

@@ -134,10 +134,10 @@ fn leads_to(timeline: &TimelineInfo, known: &TimelineInfo) -> bool {
 
 /// The paths to delete from `old`: all of them, but at most [`MAX_DELETES`] segments.
 ///
-/// Returns no path if `old` was still active after `current` began. It then belongs to a control
-/// plane of which `current` is only a clone.
+/// Returns no path if another control plane still wrote `old` after `current` began. `current` then
+/// belongs to a clone.
 pub(crate) fn ended(old: &Timeline, current: &TimelineInfo) -> Vec<String> {
-    if old.last_active().is_some_and(|active| active > current.created) {
+    if old.runs_beside(current) {
         return Vec::new();
     }
 

@@ -53,11 +53,10 @@ impl Store {
         }
 
         let mut parts = vec![listing.to_string()];
-        let ignored = self.folders().await?.into_iter().filter(|it| !self.has_key(&it.to_string()));
-        for folder in ignored {
+        for folder in self.unverified(|_| true).await? {
             parts.push(format!(
-                "Ignored:    {folder} (these keys cannot verify it; to list the backup of an earlier \
-                 installation, give --store-url and --identity)\n"
+                "Ignored:    {folder} (these keys cannot verify it; to list it, give --store-url, and \
+                 --identity with the identity that it was encrypted to)\n"
             ));
         }
         Ok(parts.join("\n"))
@@ -69,7 +68,7 @@ impl Store {
     }
 
     /// Lists the folders that are named like a timeline, oldest first. Anybody may have created them.
-    pub(super) async fn folders(&self) -> Result<Vec<TimelineInfo>, StoreError> {
+    pub(crate) async fn folders(&self) -> Result<Vec<TimelineInfo>, StoreError> {
         let listed = self.objects.list_with_delimiter(None).await;
         let folders = listed.map_err(|error| StoreError::request("list", self.url.object(""), &error))?;
         let mut timelines: Vec<_> = folders
@@ -126,7 +125,7 @@ impl Store {
                 read => read?,
             };
 
-            let parsed = BaseManifest::parse(&json, self.key(&timeline.id)?, &timeline.id, name)
+            let parsed = BaseManifest::parse(&json, &*self.key(&timeline.id)?, &timeline.id, name)
                 .map_err(|found| StoreError::Newer { object: self.object(&timeline.id, &path), found })?;
             let snapshot_size = snapshots.remove(&name);
             match parsed {
@@ -157,8 +156,8 @@ impl Store {
     ) -> Result<Names, StoreError> {
         let id = info.to_string();
         let folder = format!("{info}/");
-        let key_index = self.key_index(&id)?;
-        let timeline = Timeline { key_index, ..Timeline::new(info.clone()) };
+        let key = self.key(&id)?;
+        let timeline = Timeline { lineage: key.lineage.clone(), ..Timeline::new(info.clone()) };
         let mut names = Names {
             timeline,
             snapshots: BTreeMap::new(),
@@ -172,7 +171,7 @@ impl Store {
         let mut count: usize = 0;
         while let Some(object) = listing.try_next().await.map_err(|it| self.failed("list", &id, "", &it))? {
             let path = object.location.as_ref().strip_prefix(&folder).unwrap_or_default();
-            let Some(path) = self.keys[key_index].authentic_path(&id, path) else { continue };
+            let Some(path) = key.authentic_path(&id, path) else { continue };
             visit(path, SystemTime::from(object.last_modified).into());
             names.add(path, object.size);
 

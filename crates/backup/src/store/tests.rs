@@ -141,7 +141,7 @@ async fn write_segment(store: &Store, name: SegmentName, history: &[Vec<Change>]
         });
     }
 
-    let sealed = builder.seal(&KEY.identity).unwrap().unwrap();
+    let sealed = builder.seal(&KEY.identity().unwrap()).unwrap().unwrap();
     assert_eq!(sealed.name, name);
     store.write_segment(&info("demo", 0).to_string(), &sealed).await.unwrap();
 }
@@ -233,9 +233,9 @@ proptest! {
                 let revision = *pick.get(&targets);
                 let target = [Target::Revision(revision), Target::Time(at(revision))][index % 2];
                 let plan = timeline.plan(target).unwrap();
-                assert_eq!(store.resolve(&plan, &KEY.identity).await.unwrap().point, point(revision));
+                assert_eq!(store.resolve(&plan, &KEY.identity().unwrap()).await.unwrap().point, point(revision));
 
-                let (mut fold, mut changes) = (store.fold(&plan, &KEY.identity), Vec::new());
+                let (mut fold, mut changes) = (store.fold(&plan, &KEY.identity().unwrap()), Vec::new());
                 while let Some(batch) = fold.next().await.unwrap() {
                     changes.extend(batch);
                 }
@@ -286,7 +286,7 @@ fn a_later_timeline_must_be_ignored_by_name_each_time() {
         let [source, ignored] = [source, ignored].map(|it| it.map(|it| timelines[it].id.as_str()));
         let accepted = AcceptedChanges(ignored.iter().map(|id| Loss::Timeline.entry(id)).collect());
         timelines[selected]
-            .check_replaces(current.iter().map(|it| &timelines[*it]), source, &accepted)
+            .check_replaces(current.iter().map(|it| &timelines[*it]), source, Target::Latest, &accepted)
             .is_ok()
     };
 
@@ -318,7 +318,8 @@ fn only_an_ancestor_that_has_ended_can_be_deleted() {
     let mut old = named("demo", 1, 10);
     assert!(!without(&old, &retention::ended(&old, &info("demo", 30))).has_data());
     old.add_checkpoint(Checkpoint { revision: 19, time: at(31) });
-    assert!(retention::ended(&old, &info("demo", 30)).is_empty(), "the sleeping source of a clone");
+    assert!(retention::ended(&old, &owned("demo", 30, 1)).is_empty(), "the sleeping source of a clone");
+    assert!(!retention::ended(&old, &info("demo", 30)).is_empty(), "the old Pod of a rollout");
 }
 
 #[tokio::test]
@@ -367,7 +368,8 @@ fn named(cluster: &str, created: i64, base: i64) -> Timeline {
 #[test]
 fn a_drill_or_a_reinstallation_under_the_same_name_is_not_restored_unasked() {
     let production = named("demo", 1, 10);
-    let (drill, reinstallation) = (named("demo", 15, 40), named("demo", 30, 2));
+    let (mut drill, mut reinstallation) = (named("demo", 15, 40), named("demo", 30, 2));
+    (drill.info.owner, reinstallation.info.owner) = (1, 2);
     for (newer, targets) in [
         (drill, [Target::Latest, Target::Time(at(45))]),
         (reinstallation, [Target::Latest, Target::Revision(11)]),
@@ -429,7 +431,7 @@ fn a_target_selects_among_the_timelines_of_one_cluster() {
 
 async fn write_base(store: &Store, start: i64, snapshot: &[u8]) -> Result<Base, StoreError> {
     let name = BaseName { start, began: at(start) };
-    let mut writer = store.write_base(&info("demo", 0).to_string(), name, &KEY.identity).await?;
+    let mut writer = store.write_base(&info("demo", 0).to_string(), name, &KEY.identity().unwrap()).await?;
     for chunk in snapshot.chunks(20_001) {
         writer.write(chunk).await?;
     }
@@ -441,7 +443,8 @@ async fn write_base(store: &Store, start: i64, snapshot: &[u8]) -> Result<Base, 
 async fn damaged_objects_are_found_and_named() {
     let directory = tempfile::tempdir().unwrap();
     let url = directory.path().to_str().unwrap().parse().unwrap();
-    let store = Store::open(&StoreConfig { url, credentials: None, ca_file: None }).unwrap().with_key(&KEY);
+    let store =
+        Store::open(&StoreConfig { url, credentials: None, ca_file: None }).unwrap().with_key(KEY.clone());
 
     let mut snapshot: Vec<u8> = (0..10_000u32).flat_map(|seed| Sha256::digest(seed.to_be_bytes())).collect();
     assert!(matches!(write_base(&store, 1, &snapshot).await, Err(StoreError::Encode { .. })), "no hash");
@@ -462,7 +465,7 @@ async fn damaged_objects_are_found_and_named() {
     let intact = store.catalog().await.unwrap().timelines.remove(0);
     assert_eq!(intact.ranges(), [Range { from: point(2), to: point(6) }]);
 
-    let (mut reader, mut read) = (store.read_base(&intact.id, &base, &KEY.identity), Vec::new());
+    let (mut reader, mut read) = (store.read_base(&intact.id, &base, &KEY.identity().unwrap()), Vec::new());
     while let Some(chunk) = reader.next().await.unwrap() {
         read.extend(chunk);
     }
@@ -485,7 +488,7 @@ async fn damaged_objects_are_found_and_named() {
                 Some(content) => store.put(&intact.id, &path, content.into()).await.unwrap(),
                 None => store.delete(&intact.id, std::slice::from_ref(&path)).await.unwrap(),
             }
-            let verification = store.verify(&intact, &KEY.identity).await.unwrap();
+            let verification = store.verify(&intact, &KEY.identity().unwrap()).await.unwrap();
             assert!(matches!(&verification.failures[..], [(_, it)] if it.to_string().contains(&path)));
             assert!(verification.timeline.plan(Target::Latest).is_err());
         }
@@ -496,7 +499,7 @@ async fn damaged_objects_are_found_and_named() {
     let mut merging = intact.clone();
     merging.add_segment(timeline(&[], &[(3, 3)]).segments[0]);
     assert!(
-        store.verify(&merging, &KEY.identity).await.unwrap().is_intact(),
+        store.verify(&merging, &KEY.identity().unwrap()).await.unwrap().is_intact(),
         "a merged segment may disappear"
     );
 

@@ -17,6 +17,10 @@ pub const SETTINGS_RECORD_KEY: &str = "settings.json";
 /// The key in the pause record that says why the backup is incomplete. Its value is empty if the backup has
 /// the last write. It is absent until etcd-backup has reported.
 pub const PAUSE_RECORD_KEY: &str = "backupFailure";
+/// The entry of the ConfigMap `state.backupCheck` that exists once the control plane may start empty.
+pub const BACKUP_CHECK_PASSED_KEY: &str = "passed";
+/// The entry of that ConfigMap with the problem that prevents it, as JSON.
+pub const BACKUP_CHECK_PROBLEM_KEY: &str = "problem";
 /// The key of the kubeconfig in its Secret, as Cluster API expects it.
 pub const KUBECONFIG_KEY: &str = "value";
 

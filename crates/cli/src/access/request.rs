@@ -1,11 +1,23 @@
 //! Awaits a request to an API server, and describes its failure.
 
+use std::io;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use tokio::time::timeout;
 
 use crate::status::describe_kube_error;
+
+/// The API server has denied a request to this user.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Forbidden(String);
+
+/// Whether the user lacks the permission for a [`request`] or for a file.
+pub(crate) fn is_forbidden(error: &anyhow::Error) -> bool {
+    let file_error = error.downcast_ref::<io::Error>().map(io::Error::kind);
+    error.is::<Forbidden>() || file_error == Some(io::ErrorKind::PermissionDenied)
+}
 
 /// Awaits a request for at most `limit`. `action` completes the phrase "cannot".
 pub(crate) async fn request<T>(
@@ -17,7 +29,11 @@ pub(crate) async fn request<T>(
         Ok(Ok(value)) => return Ok(value),
         // A tenant's webhook or policy can choose the message.
         Ok(Err(kube::Error::Api(status))) => {
-            format!("{} {}", status.code, base_telemetry::quoted(&status.message))
+            let cause = format!("{} {}", status.code, base_telemetry::quoted(&status.message));
+            if status.code == 403 {
+                bail!(Forbidden(format!("cannot {action}: {cause}")));
+            }
+            cause
         }
         Ok(Err(error)) => describe_kube_error(&error),
         Err(_elapsed) => format!("no response within {limit:?}"),

@@ -10,6 +10,7 @@ use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 use verdict::{Blocked, ControlPlaneStatus, Finding, Verdict, problem_list, reaches_etcd};
 
+use crate::access::is_forbidden;
 use crate::commands::target::Target;
 use crate::status::HostedError;
 
@@ -108,12 +109,18 @@ impl Target {
         }
 
         // Number 1 is the first kubeconfig, so only a higher number means a revocation. A user who
-        // cannot read the kubeconfig has no need to wait for its replacement.
+        // may not read the kubeconfig has no need to wait for its replacement.
         let number = status.admin_number();
-        if number > 1 && self.kubeconfig().await.is_ok_and(|it| is_outdated(&it.text, number)) {
-            return vec![format!("the stored admin kubeconfig does not have number {number} yet")];
+        if number <= 1 {
+            return Vec::new();
         }
-        Vec::new()
+        match self.kubeconfig().await {
+            Ok(stored) if is_outdated(&stored.text, number) => {
+                vec![format!("the stored admin kubeconfig does not have number {number} yet")]
+            }
+            Err(error) if !is_forbidden(&error) => vec![format!("{error:#}")],
+            _ => Vec::new(),
+        }
     }
 }
 

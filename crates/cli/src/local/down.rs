@@ -56,7 +56,7 @@ pub(crate) async fn down(
     }
 
     // A `pilothouse` that was killed, now or earlier, can leave supervisors running.
-    let orphans = leftovers::find(paths);
+    let orphans = leftovers::find(paths)?;
     leftovers::stop(&orphans, paths, |line| display.message(line)).await;
 
     let stopped = if was_running || !orphans.is_empty() { "is stopped" } else { "was not running" };

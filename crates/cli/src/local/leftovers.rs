@@ -1,7 +1,9 @@
 //! Finds the supervisors that a killed `pilothouse` left running, and stops them in shutdown order.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use base_names::{Component, ShutdownStage};
 use base_process::{ProcessHandle, Signal};
 
@@ -20,8 +22,8 @@ pub(crate) struct Leftover {
 impl Leftover {
     /// Opens the process in the instance's pid file. Returns `None` if it has exited, or if it
     /// cannot be inspected: a process whose identity is not verified must not get a signal.
-    fn open(paths: &StatePaths, instance: String) -> Option<Self> {
-        let handle = PidFile::read(paths, &instance)?.process.open().ok().flatten()?;
+    fn open(file: &PidFile, instance: String) -> Option<Self> {
+        let handle = file.process.open().ok().flatten()?;
         let stage = match component_of(&instance) {
             Some(component) => component.descriptor().shutdown_stage,
             // Nothing depends on an unknown component, so it stops first.
@@ -31,16 +33,25 @@ impl Leftover {
     }
 }
 
-/// Returns all running processes that match a pid file, except `pilothouse` itself. Finds none if
-/// the directory of the pid files is missing or unreadable.
-pub(crate) fn find(paths: &StatePaths) -> Vec<Leftover> {
-    let Ok(entries) = std::fs::read_dir(paths.run()) else { return Vec::new() };
-    entries
-        .flatten()
-        .filter_map(|entry| entry.file_name().to_str()?.strip_suffix(".json").map(str::to_owned))
-        .filter(|instance| instance != SELF)
-        .filter_map(|instance| Leftover::open(paths, instance))
-        .collect()
+/// Returns all running processes that match a pid file, except `pilothouse` itself.
+pub(crate) fn find(paths: &StatePaths) -> Result<Vec<Leftover>> {
+    let failed = || format!("cannot list {}; run the command as its owner", paths.run().display());
+    let entries = match std::fs::read_dir(paths.run()) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.with_context(failed)?,
+    };
+
+    let mut leftovers = Vec::new();
+    for entry in entries {
+        let name = entry.with_context(failed)?.file_name();
+        let instance = name.to_str().and_then(|it| it.strip_suffix(".json")).filter(|it| *it != SELF);
+        if let Some(instance) = instance
+            && let Some(file) = PidFile::try_read(paths, instance)?
+        {
+            leftovers.extend(Leftover::open(&file, instance.to_owned()));
+        }
+    }
+    Ok(leftovers)
 }
 
 /// Stops the processes stage by stage. Calls `report` with a message for each one.
@@ -117,7 +128,7 @@ mod tests {
         record_process(&paths, "kube-scheduler-0", recycled);
         record_process(&paths, SELF, ProcessIdentity::own().unwrap());
 
-        let (mut message, leftovers) = (Vec::new(), find(&paths));
+        let (mut message, leftovers) = (Vec::new(), find(&paths).unwrap());
         let stopped = stop(&leftovers, &paths, |line| message.push(line.to_owned()));
         tokio::time::timeout(Duration::from_secs(20), stopped).await.unwrap();
         etcd.wait().await.unwrap();

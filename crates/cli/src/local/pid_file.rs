@@ -45,10 +45,18 @@ impl PidFile {
         Ok(Self { process: process?, restarts, ready }.write(paths, instance)?)
     }
 
-    /// Reads the pid file of an instance. Returns `None` if it is missing or damaged.
+    /// Reads the pid file of an instance. Returns `None` if it is missing, damaged or unreadable.
     pub fn read(paths: &StatePaths, instance: &str) -> Option<Self> {
-        let bytes = base_fs::read_limited(&paths.pid_file(instance), MAX_BYTES).ok()?;
-        serde_json::from_slice(&bytes).ok()
+        Self::try_read(paths, instance).ok()?
+    }
+
+    /// Like [`Self::read`], but fails for an unreadable file, whose process may be running.
+    pub(crate) fn try_read(paths: &StatePaths, instance: &str) -> Result<Option<Self>, FileError> {
+        match base_fs::read_limited(&paths.pid_file(instance), MAX_BYTES) {
+            Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
+            Err(error) if error.is_not_found() => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Reads the pid file of an instance if the recorded process is running.

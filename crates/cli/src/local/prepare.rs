@@ -157,7 +157,7 @@ pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result
     let paths = request.paths;
     create_directories(&paths)?;
     write_own_pid_file(&paths, Progress::Starting);
-    leftovers::stop(&leftovers::find(&paths), &paths, |line| display.message(line)).await;
+    leftovers::stop(&leftovers::find(&paths)?, &paths, |line| display.message(line)).await;
 
     let (mut manifest, ports) = manifest_with_ports(&directory, request.name, settings)?;
     let plan = Plan::new(&manifest, &paths, &absolute(request.supervisors));
@@ -335,7 +335,11 @@ async fn prepare_settings(request: &UpRequest, recorded: Option<&Manifest>) -> R
     let is_new_store =
         recorded.is_none_or(|known| known.settings.config().backup.url != settings.config().backup.url);
     if is_new_store {
-        Box::pin(stores::check_backup(settings.config(), request.paths.root())).await?;
+        let config = settings.config();
+        let has_data =
+            recorded.is_some() || config.restore.url.is_some() || config.import.snapshot_file.is_some();
+        let empty = (!has_data).then(|| request.name.as_str());
+        Box::pin(stores::check_backup(config, request.paths.root(), empty)).await?;
     }
 
     check_skew(&request.paths, &settings, version, recorded).await?;

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use backup::service::earlier_backup::EarlierBackup;
 use backup::store::{Store, StoreConfig};
 use base_telemetry::error_chain;
 use supervisor_runtime::config::{Config, ConfigError, ensure};
@@ -22,7 +23,14 @@ pub(crate) fn trust(store: &mut StoreConfig, bundle: Option<&str>) -> Result<Opt
 }
 
 /// Creates the directory or lists the bucket of `backup.url`, to report a mistake at once.
-pub(crate) async fn check_backup(config: &Config, state_directory: &Path) -> Result<(), ConfigError> {
+///
+/// `empty` is the name of the control plane if it is about to start without data. The store must then have
+/// no backup of that name.
+pub(crate) async fn check_backup(
+    config: &Config,
+    state_directory: &Path,
+    empty: Option<&str>,
+) -> Result<(), ConfigError> {
     let Some(mut store) = StoreConfig::for_backup(config)? else { return Ok(()) };
     let _bundle = trust(&mut store, config.backup.ca_bundle.as_deref())?;
     let failed = |error: &dyn std::error::Error| ConfigError::new("backup.url", error_chain(error));
@@ -39,5 +47,15 @@ pub(crate) async fn check_backup(config: &Config, state_directory: &Path) -> Res
     let opened = Store::open(&store).map_err(|error| failed(&error))?;
     // The listing shows that the store is reachable and accepts the credentials.
     opened.timelines().await.map_err(|error| failed(&error))?;
-    Ok(())
+
+    let Some(name) = empty else { return Ok(()) };
+    match EarlierBackup::find(&opened, name, &config.accepted_changes)
+        .await
+        .map_err(|error| failed(&error))?
+    {
+        Some(found) => {
+            Err(ConfigError::new("backup.url", format!("{found}; {}", found.local_remedy(&config.backup))))
+        }
+        None => Ok(()),
+    }
 }

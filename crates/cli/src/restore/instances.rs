@@ -278,7 +278,7 @@ async fn kill_local(paths: &StatePaths, instance: &str) -> Result<()> {
         || anyhow!("cannot stop {instance}; run the command as the user who started the control plane");
 
     // Without a pid file or a process, the supervisor has already exited.
-    let Some(file) = PidFile::read(paths, instance) else { return Ok(()) };
+    let Some(file) = PidFile::try_read(paths, instance)? else { return Ok(()) };
     let Some(process) = file.process.open().map_err(|_| failed())? else { return Ok(()) };
 
     // The kernel kills the child of a supervisor with it.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
-use backup::service::in_place::{self as service, Chunk, CurrentKeys, Planned};
+use backup::service::in_place::{self as service, Chunk, CurrentKeys, Planned, Selected};
 use base_names::Component;
 use base_telemetry::print_stderr;
 use base64::Engine as _;
@@ -151,23 +151,22 @@ pub(super) async fn prepare(
 
     let mut backup = connect_backup(instances).await?;
     let SyncedMembers { builder, states } = sync_members(instances).await?;
-    let SelectedState { timeline, target } = request.state.clone();
-    let is_latest = target == backup::store::Target::Latest;
+    let is_latest = request.state.target == backup::store::Target::Latest;
     rules::check_members(&states, is_latest, request.discard_data)?;
     let serves = rules::serves(&states);
 
     // Opening the current keys also proves that the identity can undo the restore. Invalid base64
     // becomes an empty bundle, which fails to open.
     let keys: CurrentKeys = backup.call(service::Request::Keys).await?;
-    let current_bundle = KeyBundle::open(&STANDARD.decode(&keys.bundle).unwrap_or_default(), &identity)
-        .context(wrong_identity)?;
+    let encrypted_current = STANDARD.decode(&keys.bundle).unwrap_or_default();
+    let current_bundle = KeyBundle::open(&encrypted_current, &identity).context(wrong_identity)?;
     let current = DataKeys::open(&current_bundle.keys, &identity)?;
 
     let undo = if serves { flush_and_decide_undo(&mut backup, request).await? } else { Undo::Impossible };
 
     print_stderr("Reading the backup.");
     let (mut planned, encrypted_bundle) =
-        backup.transfer::<Planned>(service::Request::Plan { timeline, target }, &[]).await?;
+        select(&mut backup, &request.state, &encrypted_current, &identity).await?;
     let restored_bundle = KeyBundle::open(&encrypted_bundle, &identity).context(
         "cannot open the keys of that state; add an identity whose public key was in \
          backup.recipients at that time to the identity file, or choose another state",
@@ -208,6 +207,28 @@ pub(super) async fn prepare(
         keys_id: keys.id,
         summary,
     })
+}
+
+/// Has etcd-backup plan the restore of `state`. Returns the plan and its encrypted key bundle. `current` is
+/// the bundle of the keys in use.
+async fn select(
+    backup: &mut Connection,
+    state: &SelectedState,
+    current: &[u8],
+    identity: &Identity,
+) -> Result<(Planned, Vec<u8>)> {
+    let request = service::Request::Plan { timeline: state.timeline.clone(), target: state.target };
+    let mut response = backup.transfer(request, &[]).await?;
+    loop {
+        let bundle = match response {
+            (Selected::Planned(planned), bundle) => return Ok((planned, bundle)),
+            (Selected::Locked, bundle) => bundle,
+        };
+
+        let timeline = state.timeline.as_deref().unwrap_or_default();
+        let data_identity = service::data_identity_for(timeline, &bundle, current, identity);
+        response = backup.transfer(service::Request::Unlock, data_identity.as_bytes()).await?;
+    }
 }
 
 /// Returns the hash of the KMS key on which the ready API servers agree. Sleeping API servers do

@@ -66,6 +66,8 @@ pub enum Reason {
     EtcdDiskSlow,
     /// An API server works, but responds too slowly because of its load or a lack of CPU time.
     APIServerOverloaded,
+    /// A new control plane does not start empty, because its store has a backup with the same name.
+    EarlierBackupFound,
     /// etcd has no quorum or has not started yet, or an external etcd does not respond.
     EtcdUnavailable,
     /// No API server is ready and responds, or `pilothouse up` is not running.
@@ -244,6 +246,7 @@ impl Reason {
     fn consequences(self) -> (Effect, OnWait) {
         match self {
             Self::Paused => (Effect::Unavailable, OnWait::Report),
+            Self::EarlierBackupFound => (Effect::Unavailable, OnWait::Fail),
             Self::EtcdRejectsWrites | Self::EtcdUnavailable | Self::APIServerUnavailable => {
                 (Effect::Unavailable, OnWait::Wait)
             }

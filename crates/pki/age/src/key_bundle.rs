@@ -2,7 +2,7 @@
 //!
 //! A bundle is an age file for the operator's recipients. Its first line is the identity that
 //! decrypts etcd's data. The rest is a second age file for the same recipients, with the CA keys
-//! and shared keys. A program that reads only etcd's data therefore never holds a CA key.
+//! and shared keys. etcd-backup and the restore can therefore pass those keys on without reading them.
 
 use std::fmt;
 
@@ -25,8 +25,12 @@ pub struct KeyBundle {
 impl KeyBundle {
     /// Encrypts `data_identity` and the plaintext `keys` to `recipients`.
     pub fn encrypt(recipients: &[Recipient], data_identity: &str, keys: &[u8]) -> Result<Vec<u8>, AgeError> {
-        let inner_file = encrypt(recipients, keys)?;
-        encrypt(recipients, &[data_identity.as_bytes(), b"\n", &inner_file].concat())
+        Self { data_identity: data_identity.to_owned(), keys: encrypt(recipients, keys)? }.seal(recipients)
+    }
+
+    /// Returns the outer file. It is the reverse of [`Self::open`].
+    pub fn seal(&self, recipients: &[Recipient]) -> Result<Vec<u8>, AgeError> {
+        encrypt(recipients, &[self.data_identity.as_bytes(), b"\n", &self.keys].concat())
     }
 
     /// Decrypts the outer file with one of the operator's identities.

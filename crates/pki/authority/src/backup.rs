@@ -37,12 +37,19 @@ pub(crate) struct BundledKeys {
     pub(crate) kubernetes_version: Option<String>,
     /// The content of the settings record, if the control plane has one.
     pub(crate) settings_record: Option<String>,
-    /// The age identity that encrypts the backup. A restore keeps it, so it is equal in all timelines
-    /// of one cluster.
+    /// The data identity in the manifest.
     pub(crate) data_identity: String,
+    /// The lineage in the manifest, if the keys came from a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lineage: Option<String>,
 }
 
 impl BundledKeys {
+    /// The ID that is equal in all timelines of one cluster.
+    pub(crate) fn lineage(&self) -> String {
+        pki_certificates::lineage(self.lineage.as_deref(), &self.data_identity)
+    }
+
     /// Replaces the key sets `ids` with those of `later`, unless `self` has a higher generation.
     /// Returns whether the generation has risen.
     ///
@@ -123,26 +130,27 @@ pub(crate) struct Bundler {
 }
 
 impl Bundler {
-    /// Reads the records for a bundle. Fails only if the version record cannot be read.
+    /// Reads the records for a bundle.
     ///
     /// If the settings record is unreadable, damaged or deleted, its last usable text is returned. A
     /// failure would block rotations, which wait for the backup of their keys. The processes that
-    /// write the settings record report such a problem.
+    /// write the settings record report such a problem. Without an earlier text, a failed read is an
+    /// error, because the bundle would look like that of a control plane without a record.
     pub(crate) async fn read_records(&self) -> Result<Records, RecordError> {
         let version = self.version_record.read(VERSION_RECORD_KEY).await?;
-        self.refresh_last_settings().await;
-        Ok(Records { version, settings: self.last_settings.borrow().clone() })
-    }
 
-    /// Replaces `last_settings` if the settings record can be read and is JSON.
-    async fn refresh_last_settings(&self) {
         match self.settings_record.read(SETTINGS_RECORD_KEY).await {
             Ok(Some(text)) if text.parse::<Value>().is_ok() => *self.last_settings.borrow_mut() = Some(text),
             Ok(_missing_or_damaged) => {}
+            Err(error) if self.last_settings.borrow().is_none() => return Err(error),
             Err(error) => {
-                tracing::warn!(error = error_chain(&error), "cannot add the settings record to the backup");
+                tracing::warn!(
+                    error = error_chain(&error),
+                    "cannot update the settings record in the backup"
+                );
             }
         }
+        Ok(Records { version, settings: self.last_settings.borrow().clone() })
     }
 
     /// Encrypts the current keys to the operator's recipients.
@@ -156,26 +164,34 @@ impl Bundler {
         }
         generations.insert(PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), keys.admin_kubeconfig());
 
+        let secrets = keys.backup_secrets();
         let without_record = BundledKeys {
             format_version: FORMAT_VERSION,
             key_sets,
             admin_kubeconfig: keys.admin_kubeconfig(),
             kubernetes_version: records.version,
             settings_record: None,
-            data_identity: keys.data_identity().to_owned(),
+            data_identity: secrets.data_identity.clone(),
+            lineage: secrets.lineage.clone(),
         };
 
         let bundle_id = self.bundle_id(&without_record, records.settings.as_deref());
         let record_id = records.settings.as_ref().map(|text| sha256_hex(text.as_bytes()));
 
         let plaintext = json(&BundledKeys { settings_record: records.settings, ..without_record });
-        let identity = keys.data_identity().to_owned();
+        let bundle = KeyBundle {
+            data_identity: secrets.data_identity.clone(),
+            keys: pki_age::encrypt(&self.recipients, &plaintext)?,
+        };
         Ok(BackupKeys {
-            bundle: STANDARD.encode(KeyBundle::encrypt(&self.recipients, &identity, &plaintext)?),
+            bundle: STANDARD.encode(bundle.seal(&self.recipients)?),
+            encrypted_keys: STANDARD.encode(bundle.keys),
+            recipients: self.recipients.iter().map(ToString::to_string).collect(),
             bundle_id,
             record_id,
             generations,
-            identity,
+            identity: bundle.data_identity,
+            timeline_secret: secrets.timeline_secret.clone(),
         })
     }
 

@@ -15,8 +15,8 @@ use rcgen::KeyPair;
 use time::OffsetDateTime;
 
 use crate::generate::{
-    FORMAT_VERSION, MANIFEST, Manifest, certificate_file, generate_files, json, key_file, manifest_hash,
-    other_format, stored_file,
+    FORMAT_VERSION, MANIFEST, Manifest, add_timeline_secret, certificate_file, generate_files, json,
+    key_file, manifest_hash, other_format, stored_file,
 };
 use crate::key_set_id::KeySetId;
 use crate::keys::PairError;
@@ -52,6 +52,13 @@ impl AuthorityKeys {
             }
         }
 
+        let keys = Self::open(directory)?;
+        if !keys.backup_secrets().timeline_secret.is_empty() {
+            return Ok((keys, origin));
+        }
+
+        let manifest = directory.join(MANIFEST);
+        write_private(&manifest, &add_timeline_secret(&read(&manifest)?))?;
         Ok((Self::open(directory)?, origin))
     }
 

@@ -34,6 +34,8 @@ const EARLIEST_PLAUSIBLE_TIME: OffsetDateTime = datetime!(2026-11-22 0:00 UTC);
 pub(crate) const FORMAT_VERSION: u32 = 1;
 /// The file name of the [`Manifest`].
 pub(crate) const MANIFEST: &str = "manifest.json";
+/// The start of the manifest's line with the secrets of the backup.
+const SECRETS_LINE: &[u8] = br#"  "dataIdentity":"#;
 /// The key length of secretbox in bytes.
 const ENCRYPTION_KEY_LENGTH: usize = 32;
 
@@ -42,9 +44,14 @@ const ENCRYPTION_KEY_LENGTH: usize = 32;
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Manifest {
     pub(crate) format_version: u32,
-    /// The random age identity that encrypts and authenticates the backup. A restore passes it on,
-    /// so it also identifies the cluster.
+    /// A random age identity. Backups contain it, and it opens the timelines that have no key of their own.
     pub(crate) data_identity: String,
+    /// The secret from which the key of each timeline is derived. [`add_timeline_secret`] writes it.
+    #[serde(default, skip_serializing)]
+    pub(crate) timeline_secret: String,
+    /// The [`pki_certificates::lineage`] of the backup that the keys came from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lineage: Option<String>,
     #[serde(with = "time::serde::rfc3339")]
     pub(crate) created: OffsetDateTime,
     /// SHA-256 of each file.
@@ -58,13 +65,50 @@ pub(crate) struct Manifest {
     pub(crate) admin_kubeconfig: Option<u64>,
 }
 
-/// Returns the SHA-256 of a manifest without the line of its data identity.
+impl Manifest {
+    /// Returns a manifest of generated keys, with new secrets for the backup.
+    pub(crate) fn new(created: OffsetDateTime, sha256: BTreeMap<String, String>) -> Self {
+        Self {
+            format_version: FORMAT_VERSION,
+            data_identity: Identity::generate_text(),
+            timeline_secret: String::new(),
+            lineage: None,
+            created,
+            sha256,
+            origin: None,
+            admin_kubeconfig: None,
+        }
+    }
+
+    /// Returns the content of the file of a new control plane, with a random timeline secret.
+    pub(crate) fn to_file(&self) -> Vec<u8> {
+        add_timeline_secret(&json(self))
+    }
+}
+
+/// Adds a random timeline secret to a manifest that has none.
+///
+/// It shares the line of the data identity, so that [`manifest_hash`] and all checksums stay valid.
+pub(crate) fn add_timeline_secret(manifest: &[u8]) -> Vec<u8> {
+    let mut extended = Vec::new();
+    for line in manifest.split_inclusive(|byte| *byte == b'\n') {
+        if line.starts_with(SECRETS_LINE) {
+            extended.extend(line.trim_ascii_end());
+            extended.extend(format!(" \"timelineSecret\": \"{}\",\n", Identity::generate_text()).bytes());
+        } else {
+            extended.extend(line);
+        }
+    }
+    extended
+}
+
+/// Returns the SHA-256 of a manifest without the line of its secrets.
 ///
 /// Replicas that import the same keys must agree on this hash before one of them has stored its
-/// manifest, but each generates a different identity. An age identity has its own checksum.
+/// manifest, but each generates different secrets.
 pub(crate) fn manifest_hash(manifest: &[u8]) -> String {
     let lines = manifest.split_inclusive(|byte| *byte == b'\n');
-    let others: Vec<_> = lines.filter(|line| !line.starts_with(br#"  "dataIdentity":"#)).collect();
+    let others: Vec<_> = lines.filter(|line| !line.starts_with(SECRETS_LINE)).collect();
     sha256_hex(&others.concat())
 }
 
@@ -120,15 +164,8 @@ pub(crate) fn generate_files(
         files.push((stored_file(KeySetId::Shared(set)), json(&generate_shared_keys(set, tokens)?)));
     }
 
-    let manifest = Manifest {
-        format_version: FORMAT_VERSION,
-        data_identity: Identity::generate_text(),
-        created: now,
-        sha256: files.iter().map(|(name, content)| (name.clone(), sha256_hex(content))).collect(),
-        origin: None,
-        admin_kubeconfig: None,
-    };
-    files.push((MANIFEST.to_owned(), json(&manifest)));
+    let checksums = files.iter().map(|(name, content)| (name.clone(), sha256_hex(content))).collect();
+    files.push((MANIFEST.to_owned(), Manifest::new(now, checksums).to_file()));
     Ok(files)
 }
 

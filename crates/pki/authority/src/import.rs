@@ -22,7 +22,7 @@ pub use self::provided::PROVIDED_FILES;
 pub(crate) use self::provided::has_cluster_key;
 pub use self::provided_ca::ServedNames;
 use crate::backup::BundledKeys;
-use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, manifest_hash, other_format, stored_file};
+use crate::generate::{MANIFEST, Manifest, json, manifest_hash, other_format, stored_file};
 use crate::key_origin::KeyOrigin;
 use crate::key_set_id::KeySetId;
 use crate::keys::SigningAuthority;
@@ -97,7 +97,7 @@ impl DataKeys {
 /// What the manifest of restored keys takes from the backup.
 struct Restored {
     admin_kubeconfig: u64,
-    data_identity: String,
+    lineage: String,
 }
 
 impl ImportedKeys {
@@ -113,7 +113,7 @@ impl ImportedKeys {
 
         let restored = Restored {
             admin_kubeconfig: newest.admin_kubeconfig.max(bundles.admin_kubeconfig),
-            data_identity: newest.data_identity.clone(),
+            lineage: newest.lineage(),
         };
 
         let mut stored = BTreeMap::new();
@@ -153,7 +153,8 @@ impl ImportedKeys {
     }
 
     /// Creates the manifest for `stored`, and gives each key set a checksum that is bound to it.
-    /// `restored` is `None` for provided keys, which get a new data identity.
+    /// `restored` is `None` for provided keys. The secrets of the backup are always new, so that a clone
+    /// cannot read the backups of its original.
     ///
     /// The manifest's hash depends only on the arguments. Replicas that import the same keys at once
     /// therefore accept each other's Secrets.
@@ -169,15 +170,15 @@ impl ImportedKeys {
 
         // The current time would differ between replicas.
         let created = signing.not_before;
-        let manifest = json(&Manifest {
-            format_version: FORMAT_VERSION,
-            created,
-            // The key sets have their own checksums. This entry ties the manifest to the cluster CA.
-            sha256: BTreeMap::from([("origin".to_owned(), sha256_hex(&json(&cluster.keys)))]),
+        // The key sets have their own checksums. This entry ties the manifest to the cluster CA.
+        let checksums = BTreeMap::from([("origin".to_owned(), sha256_hex(&json(&cluster.keys)))]);
+        let manifest = Manifest {
             origin: Some(origin.as_str().to_owned()),
             admin_kubeconfig: restored.as_ref().map(|restored| restored.admin_kubeconfig),
-            data_identity: restored.map_or_else(Identity::generate_text, |restored| restored.data_identity),
-        });
+            lineage: restored.map(|restored| restored.lineage),
+            ..Manifest::new(created, checksums)
+        }
+        .to_file();
 
         let hash = manifest_hash(&manifest);
         for (id, set) in &mut stored {
@@ -302,7 +303,7 @@ fn keep_later_rotations(keys: &mut BundledKeys, later: &[Vec<u8>], identity: &Id
 /// Decrypts the bundle of another timeline. Returns `None` if it is unreadable, or if it belongs to
 /// another cluster than `keys`.
 fn open_timeline_of(keys: &BundledKeys, ciphertext: &[u8], identity: &Identity) -> Option<BundledKeys> {
-    open(ciphertext, identity).ok().filter(|other| other.data_identity == keys.data_identity)
+    open(ciphertext, identity).ok().filter(|other| other.lineage() == keys.lineage())
 }
 
 /// Decrypts and parses the keys of a bundle.

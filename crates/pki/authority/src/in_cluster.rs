@@ -232,6 +232,7 @@ impl Release {
 
         Ok(Self {
             key_source: settings.key_source,
+            backup_check: settings.backup_check,
             creator: settings.pod_uid,
             metrics_client: settings.metrics_client,
             client_secrets: ClientSecret::all(&objects, settings.kubeconfigs, settings.cluster_api),
@@ -282,6 +283,7 @@ impl Release {
         let mut keys_opened = KeysOpened {
             store: store.clone(),
             source: self.key_source.clone(),
+            backup_check: self.backup_check.clone(),
             names: self.served_names(naming),
             registry: registry.clone(),
             last_error: None,

@@ -36,8 +36,7 @@ pub struct AuthorityKeys {
     authorities: RefCell<BTreeMap<Authority, Rc<SigningAuthority>>>,
     /// SHA-256 of the manifest, which identifies the control plane.
     manifest_hash: String,
-    /// The age identity of the backup, from the manifest.
-    data_identity: String,
+    backup_secrets: BackupSecrets,
     /// When the keys become stale unless they are read again. `None` if there is no other writer.
     fresh_until: Cell<Option<Instant>>,
     /// Asks the store to read the keys again.
@@ -48,6 +47,14 @@ pub struct AuthorityKeys {
     admin_kubeconfig: Cell<u64>,
     /// Whether the keys came from a backup, or were imported for a snapshot.
     restored: bool,
+}
+
+/// The fields of the [`Manifest`] that the backup needs.
+#[derive(Default)]
+pub(crate) struct BackupSecrets {
+    pub(crate) data_identity: String,
+    pub(crate) timeline_secret: String,
+    pub(crate) lineage: Option<String>,
 }
 
 /// A CA's signing key and trust bundle.
@@ -82,7 +89,7 @@ impl PairError {
 impl AuthorityKeys {
     /// Builds the keys from what a store has read. The error names the invalid CA.
     ///
-    /// The data identity is empty and the keys count as new until [`Self::apply_manifest`] is called.
+    /// The backup secrets are empty and the keys count as new until [`Self::apply_manifest`] is called.
     pub(crate) fn assemble(
         stored: BTreeMap<KeySetId, StoredKeys>,
         manifest_hash: String,
@@ -98,7 +105,7 @@ impl AuthorityKeys {
         Ok(Self {
             stored: RefCell::new(stored),
             authorities: RefCell::new(authorities),
-            data_identity: String::new(),
+            backup_secrets: BackupSecrets::default(),
             manifest_hash,
             fresh_until: Cell::new(None),
             refresh_due: Notify::new(),
@@ -114,11 +121,15 @@ impl AuthorityKeys {
             self.raise_admin_kubeconfig(number);
         }
         self.restored = manifest.origin.as_deref().is_some_and(|origin| KeyOrigin::parse(origin).has_data());
-        self.data_identity.clone_from(&manifest.data_identity);
+        self.backup_secrets = BackupSecrets {
+            data_identity: manifest.data_identity.clone(),
+            timeline_secret: manifest.timeline_secret.clone(),
+            lineage: manifest.lineage.clone(),
+        };
     }
 
-    pub(crate) fn data_identity(&self) -> &str {
-        &self.data_identity
+    pub(crate) fn backup_secrets(&self) -> &BackupSecrets {
+        &self.backup_secrets
     }
 
     pub(crate) fn are_restored(&self) -> bool {

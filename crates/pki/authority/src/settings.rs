@@ -46,6 +46,8 @@ pub struct ReleaseSettings {
     pub konnectivity_service: Option<String>,
     /// The ConfigMap of the settings record, if the release has one. It has the same owner as the keys.
     pub settings_record: Option<String>,
+    /// The ConfigMap in which etcd-backup must allow an empty control plane before its keys are created.
+    pub backup_check: Option<String>,
 }
 
 /// Settings of the certificate-authority.

@@ -89,14 +89,23 @@ impl fmt::Debug for SharedKeys {
 /// GET returns [`BackupKeys`]. Only etcd-backup may request them.
 pub const BACKUP_KEYS_PATH: &str = "/v1/backup-keys";
 
-/// The keys that etcd-backup needs. `Debug` omits the identity and the bundle.
+/// The keys that etcd-backup needs. `Debug` omits the secrets and the bundle.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupKeys {
-    /// The age identity that encrypts bases and the log. It never changes, and it is in the bundle.
+    /// The data identity in the manifest. Timelines without a key of their own are encrypted to it.
     pub identity: String,
-    /// The key bundle in base64: an age file that only the operator's identities decrypt.
+    /// The secret from which the data identity of each timeline is derived. No backup contains it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub timeline_secret: String,
+    /// A key bundle with `identity`, in base64: an age file that only the operator's identities decrypt.
     pub bundle: String,
+    /// The inner file of `bundle` in base64, from which etcd-backup makes the bundle of a timeline.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub encrypted_keys: String,
+    /// The public keys to which both are encrypted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<String>,
     /// A hexadecimal hash of the recipients, and of all that etcd's data depends on: the keys, the
     /// version and the recorded settings of the API servers. Equal on all replicas. A tenant cannot
     /// change it.
@@ -112,6 +121,12 @@ impl fmt::Debug for BackupKeys {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("BackupKeys").field("bundle_id", &self.bundle_id).finish_non_exhaustive()
     }
+}
+
+/// Returns the ID that a cluster shares with all its restores (`docs/design/backup.md#timeline-keys`).
+/// `inherited` is the ID that a restore has passed on. It does not reveal a data identity.
+pub fn lineage(inherited: Option<&str>, data_identity: &str) -> String {
+    inherited.map_or_else(|| crate::sha256_hex(format!("lineage {data_identity}").as_bytes()), str::to_owned)
 }
 
 /// The body of an error response.

@@ -30,7 +30,7 @@ mod x509;
 
 pub use api::{
     BACKUP_KEYS_PATH, BackupKeys, CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION,
-    SharedKeys, UPDATE_WAIT, UPDATES_PATH, Update, certificate_path, shared_keys_path,
+    SharedKeys, UPDATE_WAIT, UPDATES_PATH, Update, certificate_path, lineage, shared_keys_path,
 };
 pub use authority::Authority;
 pub use authorization::{may_request_certificate, may_request_keys};

@@ -151,7 +151,7 @@ pub(super) fn explains_unreadiness(problem: &Problem, instance: &InstanceStatus)
     match problem.reason {
         Reason::ChangeRejected | Reason::EtcdRejectsWrites | Reason::ManagementNodeNotReady => true,
         Reason::CredentialsRejected => has_not_crashed && instance.is_in(State::Bootstrapping),
-        Reason::BackupFailing => has_not_crashed,
+        Reason::BackupFailing | Reason::EarlierBackupFound => has_not_crashed,
         // These keep a member from starting, whatever has ended its last child.
         Reason::EtcdDataLost
         | Reason::EtcdJoinBlocked

@@ -1,5 +1,6 @@
 //! Creates a release from a backup after the loss of its management cluster, and from kubeadm.
 
+mod earlier_backup;
 mod moving;
 
 use std::collections::BTreeSet;

@@ -118,13 +118,16 @@ async fn until_running(workers: &Workers<'_>, build: Build) {
     println!("all {} Pods run the build {build:?}", plane.pods);
 }
 
-/// Adds a base with the running `build`, which must continue and read what the other one wrote.
+/// Adds a base with the running `build`, which must read the timeline that the previous one began.
 /// Uses the command line of the other build, to cover that skew too.
 async fn extend_backup(workers: &Workers<'_>, build: Build) {
     let other = if build == Current { Previous } else { Current };
     for line in ["wait", "backup create", "backup verify"] {
         command(workers, other, line).await;
     }
+
+    // The current build has begun a timeline with its own key, which the previous one does not have.
     let listed = command(workers, other, "backup list").await;
-    assert!(listed.matches("Timeline:").count() == 1 && !listed.contains("Gap:"), "{listed}");
+    let readable = if build == Current { 2 } else { 1 };
+    assert!(listed.matches("Timeline:").count() == readable && !listed.contains("Gap:"), "{listed}");
 }

@@ -60,7 +60,6 @@ async fn read_objects(client: &MemberClient, name: &str) -> Vec<Vec<u8>> {
     let mut keys = Vec::new();
     let visit = |key: &[u8], _: &[u8]| {
         keys.push(key.to_vec());
-        
     };
     client.read_objects(&KeySpace::new(name), visit).await.unwrap();
     keys

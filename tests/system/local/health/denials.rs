@@ -106,13 +106,15 @@ async fn a_scheduler_stays_unready_if_the_operator_has_disabled_an_api_that_it_n
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scheduler_names_the_api_that_a_feature_gate_needs() {
-    let mut plane =
-        LocalPlane::planned(&[&SMALLEST[..], &["--set=featureGates.GenericWorkload=true"]].concat());
-    plane.start();
+    // The standby must stop a rollout too, although it needs no caches.
+    let values = "--set=featureGates.GenericWorkload=true,scheduler.replicas=2";
+    let plane = LocalPlane::starting(&[&SMALLEST[..], &[values]].concat());
     plane
-        .until("the scheduler names the resource and the flag", TIMEOUT, |all| {
-            let scheduler = format!("{:?}", all.iter().find(|it| it.name == "kube-scheduler-0"));
-            scheduler.contains("v1beta1.PodGroup") && scheduler.contains("--runtime-config")
+        .until("both schedulers name the resource and the flag", TIMEOUT, |all| {
+            ["kube-scheduler-0", "kube-scheduler-1"].iter().all(|name| {
+                let scheduler = format!("{:?}", all.iter().find(|it| it.name == *name && !it.ready));
+                scheduler.contains("v1beta1.PodGroup") && scheduler.contains("--runtime-config")
+            })
         })
         .await;
 }

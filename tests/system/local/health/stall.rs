@@ -13,7 +13,14 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stall_of_all_api_servers_breaks_no_watch_of_a_standby() {
-    let arguments = ["--etcd=1", "--set=controllerManager.replicas=1", "--set=apiServer.goawayChance=0"];
+    // By default, a standby watches nothing.
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let configuration = "{apiVersion: kubescheduler.config.k8s.io/v1, kind: KubeSchedulerConfiguration, \
+                         delayCacheUntilActive: false}";
+    std::fs::write(&file, configuration).unwrap();
+    let flag = format!("--set=scheduler.extraArgs={{--config={}}}", file.path().display());
+    let arguments =
+        ["--etcd=1", "--set=controllerManager.replicas=1", "--set=apiServer.goawayChance=0", &flag];
     let plane = LocalPlane::ready(&arguments).await;
     let scheduler = |all: &[Instance], leads| {
         all.iter().find(|it| it.component == "kube-scheduler" && it.leader == Some(leads)).cloned()

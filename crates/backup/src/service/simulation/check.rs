@@ -12,7 +12,7 @@ use time::{Duration, OffsetDateTime};
 
 use super::fake_cluster::{Data, Entry, Keys, identity_text};
 use super::fake_store::TrueClock;
-use super::world::{CLUSTER, RECIPIENTS, RETENTION, World, store_config};
+use super::world::{CLUSTER, RECIPIENTS, RETENTION, World, other_recipient, store_config};
 use crate::restore::{Restore, RestoreError, Source};
 use crate::store::{Store, StoreError, Target, Timeline};
 
@@ -175,7 +175,7 @@ pub(super) async fn backup(world: &mut World, findings: &mut Findings) {
 async fn ranges(world: &mut World, findings: &mut Findings, store: &Store, timeline: &Timeline) {
     let mut claimed = timeline.ranges();
     if world.is_harmed {
-        let identity = world.cluster.store.key().identity;
+        let identity = store.identity(&timeline.id).unwrap();
         claimed = store.verify(timeline, &identity).await.unwrap().timeline.ranges();
     }
 
@@ -237,9 +237,14 @@ pub(super) async fn is_complete(world: &World, findings: &mut Findings) {
 
     let timelines = store.catalog().await.unwrap().timelines;
     for timeline in timelines.iter().filter(|it| Some(&it.id) == status.timeline.as_ref()) {
-        let identity = world.cluster.store.key().identity;
+        let identity = store.identity(&timeline.id).unwrap();
         let failures = store.verify(timeline, &identity).await.unwrap().failures;
         findings.require(failures.is_empty(), "damage stays unnoticed", failures);
+
+        let removed = identity_text(other_recipient(world.state().keys.recipient)).parse().unwrap();
+        let unlocked = world.cluster.store.fork().without_keys().unlock(&removed).await;
+        let is_readable = unlocked.is_ok_and(|it| it.has_key(&timeline.id));
+        findings.require(!is_readable, "a removed recipient reads the current timeline", &timeline.id);
     }
 }
 
@@ -256,7 +261,10 @@ pub(super) async fn replacement(
     if is_deliberate {
         world.kept_timeline.clone_from(&newest);
     }
-    let accepted = AcceptedChanges(vec![Loss::Timeline.entry(&world.kept_timeline)]);
+    let mut accepted = AcceptedChanges(vec![Loss::Timeline.entry(&world.kept_timeline)]);
+    // A planted folder looks like a later timeline for another recipient.
+    let ids = store.timelines().await.unwrap().into_iter().map(|info| info.to_string());
+    accepted.0.extend(ids.map(|id| Loss::NewestKeys.entry(&id)));
 
     let restored = restore(world, findings, &store, &source(None, target), Some(&accepted)).await.ok()?;
     findings.require(

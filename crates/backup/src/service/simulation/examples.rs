@@ -1,19 +1,23 @@
 //! Fixed histories for what the random ones cannot show: that the service reports and cleans up.
 
 use net::health::{BackupStatus, Effect, Reason};
+use pki_age::KeyBundle;
 use supervisor_runtime::config::{AcceptedChanges, Loss};
+use time::ext::NumericalDuration as _;
 
 use super::check::{OPERATOR, source};
-use super::fake_cluster::identity_text;
-use super::fake_store::Fault;
+use super::fake_cluster::{identity_text, recipient, timeline_secret};
+use super::fake_store::{Fault, TrueClock};
 use super::hostile::OTHER_CLUSTER;
 use super::steps::EIGHT_DAYS;
 use super::steps::Step::{
     self, Check, Crash, Disaster, Idle, Lose, Plant, RollBack, Skew, Start, Store, Work,
 };
-use super::world::{CLUSTER, RECIPIENTS};
+use super::world::{CLUSTER, OWN_CLUSTER, RECIPIENTS};
 use crate::restore::{Restore, RestoreError};
-use crate::store::{PlanError, StoreError, Target, Timeline};
+use crate::store::{
+    BundleName, Checkpoint, DataKey, MAC_KEY_PREFIX, PlanError, StoreError, Target, Timeline, TimelineInfo,
+};
 
 /// Returns the status and the timelines after `steps`.
 fn after(steps: &[Step]) -> (BackupStatus, Vec<Timeline>) {
@@ -193,7 +197,10 @@ fn a_timeline_in_a_newer_format_is_reported_and_left_untouched() {
         let mut timeline = store.copy().catalog().await.unwrap().timelines.remove(0);
         let mut base = timeline.bases.remove(0);
         base.manifest.format = 2;
-        let newer = base.manifest.to_json(&store.key(), &timeline.id, base.name).unwrap();
+        let newer = base
+            .manifest
+            .to_json(&store.client().key(&timeline.id).unwrap(), &timeline.id, base.name)
+            .unwrap();
         let path = store.client().location(&timeline.id, &base.name.manifest_path()).unwrap();
         store.put_directly(&path, newer.into()).await;
 
@@ -225,30 +232,113 @@ fn a_store_that_denies_reads_gets_each_upload_once() {
 }
 
 #[test]
-fn the_states_before_a_wrong_recipient_restore_once_older_keys_are_accepted() {
-    let steps = [Work(20), Step::ChangeRecipient, Step::Revoke, Work(10), Idle(10)];
+fn a_removed_recipient_restores_only_its_own_timeline_and_only_with_consent() {
+    let steps = [Work(20), Step::ChangeRecipient, Idle(40), Step::Revoke, Work(10), Idle(10), Check];
     super::simulate(0, &steps, async |world| {
-        let plan = async |target: Target| {
-            let (identity, source) = (identity_text(RECIPIENTS[0]).parse().unwrap(), source(None, target));
-            Box::pin(Restore::plan_in(world.cluster.store.copy(), identity, &source)).await
+        let timelines = world.cluster.store.copy().catalog().await.unwrap().timelines;
+        let [earlier, later] = &timelines[..] else { panic!("two timelines") };
+        let plan = async |recipient: usize, name: Option<&str>, target| {
+            let store = world.cluster.store.fork().without_keys();
+            let identity = identity_text(RECIPIENTS[recipient]).parse().unwrap();
+            Box::pin(Restore::plan_in(store, identity, &source(name, target))).await
         };
 
-        let Err(RestoreError::RecipientChanged { last_revision }) = plan(Target::Latest).await else {
-            panic!("no earlier state is offered");
-        };
+        let latest = plan(0, None, Target::Latest).await.err();
+        assert!(
+            matches!(latest, Some(RestoreError::Store(StoreError::NewerWithoutKey { .. }))),
+            "{latest:?}"
+        );
+        let named = plan(0, Some(&later.id), Target::Latest).await.err();
+        assert!(matches!(named, Some(RestoreError::Store(StoreError::NoKey { .. }))), "{named:?}");
+        let early = plan(1, None, Target::Revision(5)).await.err();
+        assert!(matches!(early, Some(RestoreError::WrongIdentity { .. })), "{early:?}");
 
-        let mut restore = plan(Target::Revision(last_revision)).await.unwrap();
+        let mut restore = plan(0, Some(&earlier.id), Target::Latest).await.unwrap();
         assert!(restore.to_string().contains("lacks the rotations"), "{restore}");
-
-        let timeline = restore.timeline().to_owned();
-        for entries in [vec![], vec![Loss::NewestKeys.entry("another"), Loss::Timeline.entry(&timeline)]] {
+        for entries in [vec![], vec![Loss::NewestKeys.entry("another"), Loss::Timeline.entry(&earlier.id)]] {
             let checked = restore.prepare_for(CLUSTER, None, &AcceptedChanges(entries)).await;
             assert!(matches!(checked, Err(RestoreError::OlderKeys { .. })), "{checked:?}");
         }
 
-        let accepted = AcceptedChanges(vec![Loss::NewestKeys.entry(&timeline)]);
+        let accepted = AcceptedChanges(vec![Loss::NewestKeys.entry(&earlier.id)]);
         restore.prepare_for(CLUSTER, None, &accepted).await.unwrap();
         assert_eq!(restore.admin_kubeconfig, 2);
+    });
+}
+
+#[test]
+fn the_timeline_of_earlier_recipients_restores_without_consent_and_then_expires() {
+    // As in a rollout, two writers run while the recipients change.
+    let steps = [Work(20), Start, Step::ChangeRecipient, Work(40), Step::Stop, Work(10), Idle(10), Check];
+    let (findings, ()) = super::simulate(0, &steps, async |world| {
+        for target in [Target::Revision(5), Target::Time(TrueClock::START + 10.seconds()), Target::Latest] {
+            let (store, source) = (world.cluster.store.fork().without_keys(), source(None, target));
+            let mut restore = Box::pin(Restore::plan_in(store, OPERATOR.clone(), &source)).await.unwrap();
+            restore.prepare_for(CLUSTER, None, &AcceptedChanges::default()).await.unwrap();
+        }
+    });
+    assert!(findings.violations.is_empty(), "{findings:#?}");
+
+    assert_eq!(after(&steps).1.len(), 2);
+    assert_eq!(after(&[&steps[..], &[Idle(800), Check]].concat()).1.len(), 1);
+}
+
+#[test]
+fn a_timeline_whose_key_was_shared_with_later_recipients_restores_its_earlier_states() {
+    super::simulate(0, &[Work(20), Idle(10), Crash], async |world| {
+        let store = world.cluster.store.copy();
+        let timeline = store.catalog().await.unwrap().timelines.remove(0);
+        let identity = store.key(&timeline.id).unwrap().identity_text.clone().unwrap();
+        let bundle =
+            KeyBundle::encrypt(&[recipient(RECIPIENTS[1]).parse().unwrap()], &identity, b"{}").unwrap();
+        let (id, sha256) = ("0a".to_owned(), BundleName::checksum(&bundle));
+        let name = BundleName { revision: 15, id, sha256, ..timeline.bundles[0].clone() };
+        store.write_bundle(&timeline.id, &name, bundle.into()).await.unwrap();
+
+        let plan = async |target| {
+            let identity = identity_text(RECIPIENTS[0]).parse().unwrap();
+            Box::pin(Restore::plan_in(store.clone(), identity, &source(None, target))).await
+        };
+        assert!(matches!(
+            plan(Target::Latest).await,
+            Err(RestoreError::RecipientChanged { last_revision: 14 })
+        ));
+
+        let mut restore = plan(Target::Revision(14)).await.unwrap();
+        let checked = restore.prepare_for(CLUSTER, None, &AcceptedChanges::default()).await;
+        assert!(matches!(checked, Err(RestoreError::OlderKeys { .. })), "{checked:?}");
+    });
+}
+
+#[test]
+fn a_restored_cluster_gets_no_key_that_reads_its_source() {
+    super::simulate(0, &[Work(20), Idle(10), Disaster(None), Work(10), Idle(10)], async |world| {
+        let all = world.cluster.store.copy();
+        let source = all.timelines().await.unwrap().remove(0).to_string();
+        let passed_on = world.state().last().data[&format!("{MAC_KEY_PREFIX}{source}")].clone();
+
+        let mut store = world.cluster.store.fork().without_keys();
+        store.secret = Some(timeline_secret(OWN_CLUSTER, world.state().id));
+        let store = store.with_key(DataKey::import_mac(passed_on.as_bytes()).unwrap());
+        assert_eq!(store.timelines().await.unwrap().len(), 2);
+        assert!(matches!(store.identity(&source), Err(StoreError::NoKey { .. })));
+    });
+}
+
+#[test]
+fn a_writer_moves_on_after_a_canceled_rollout_has_left_a_newer_timeline() {
+    super::simulate(0, &[Work(10), Idle(10)], async |world| {
+        let store = world.cluster.store.client();
+        let own = store.timelines().await.unwrap().remove(0);
+        let left = TimelineInfo { created: own.created + 5.seconds(), ..own };
+        let key = timeline_secret(OWN_CLUSTER, 1).key(&left);
+        let checkpoint = Checkpoint { revision: 3, time: left.created };
+        let id = key.tag_timeline(left).to_string();
+        store.with_key(key).write_checkpoint(&id, checkpoint).await.unwrap();
+
+        tokio::time::sleep(std::time::Duration::from_secs(300)).await;
+        let plan = world.cluster.store.copy().catalog().await.unwrap().plan(None, Target::Latest).unwrap();
+        assert_eq!(Some(plan.timeline.id), world.writers[0].registry.document().backup.unwrap().timeline);
     });
 }
 

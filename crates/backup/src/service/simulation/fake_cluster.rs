@@ -1,13 +1,13 @@
 //! A fake etcd and a fake certificate-authority, which record every history that etcd has had.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use base64::Engine as _;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use pki_age::{Identity, KeyBundle};
+use pki_age::Identity;
 use pki_certificates::{BackupKeys, PublishedGenerations};
 use sha2::{Digest as _, Sha256};
 use time::OffsetDateTime;
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use super::fake_store::{FakeStore, TrueClock};
 use crate::service::environment::{Environment, Member, Responses, Transaction, Watched};
 use crate::service::error::Error;
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, TimelineSecret};
 
 pub(super) const ENCRYPTION: &str = "encryption";
 
@@ -26,6 +26,16 @@ pub(super) type Data = BTreeMap<String, String>;
 pub(super) fn identity_text(number: u8) -> String {
     let prefix = bech32::Hrp::parse("AGE-SECRET-KEY-").unwrap();
     bech32::encode_upper::<bech32::Bech32>(prefix, &[number; 32]).unwrap()
+}
+
+/// The public key of [`identity_text`].
+pub(super) fn recipient(number: u8) -> String {
+    identity_text(number).parse::<Identity>().unwrap().recipient().to_string()
+}
+
+/// The secret of one installation of a cluster. The arguments are the fields of [`State`].
+pub(super) fn timeline_secret(data_identity: u8, id: u8) -> TimelineSecret {
+    TimelineSecret(format!("{data_identity}-{id}"))
 }
 
 /// The state of etcd after a transaction.
@@ -51,7 +61,7 @@ pub(super) struct Keys {
 pub(super) struct State {
     /// Changes with every restore.
     pub(super) id: u8,
-    /// The number of the data identity.
+    /// The number of the data identity, which stands for the lineage.
     pub(super) data_identity: u8,
     pub(super) history: Vec<Entry>,
     /// The histories that a rollback or a disaster ended, and when.
@@ -100,7 +110,7 @@ impl Environment for FakeCluster {
     }
 
     fn open_store(&self) -> Result<Store, StoreError> {
-        Ok(self.store.client())
+        Ok(self.store.without_keys())
     }
 
     async fn connect(&self) -> Result<Box<dyn Member>, Error> {
@@ -123,20 +133,26 @@ impl Environment for FakeCluster {
     }
 
     async fn backup_keys(&self) -> Result<BackupKeys, Error> {
-        let (keys, identity) = (self.state.borrow().keys, identity_text(self.state.borrow().data_identity));
-        let (operator, json) =
-            (identity_text(keys.recipient).parse::<Identity>()?, serde_json::to_vec(&keys).unwrap());
-        let bundle = KeyBundle::encrypt(std::slice::from_ref(operator.recipient()), &identity, &json)?;
+        let state = self.state.borrow();
+        let (keys, identity) = (state.keys, identity_text(state.data_identity));
+        let mut json = serde_json::json!(keys);
+        json["dataIdentity"] = identity.clone().into();
+        let json = json.to_string().into_bytes();
+
+        let recipient = recipient(keys.recipient);
+        let encrypted = pki_age::encrypt(&[recipient.parse()?], &json)?;
 
         let mut generations = self.published().key_sets;
         generations.insert(PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), keys.admin_kubeconfig);
-        let bundle = base64::engine::general_purpose::STANDARD.encode(bundle);
-        let record_id = self.state.borrow().record_id.clone();
         Ok(BackupKeys {
             identity,
-            bundle,
+            timeline_secret: timeline_secret(state.data_identity, state.id).0,
+            // Only a restore in place reads it.
+            bundle: String::new(),
+            encrypted_keys: base64::engine::general_purpose::STANDARD.encode(encrypted),
+            recipients: vec![recipient],
             bundle_id: pki_certificates::sha256_hex(&json),
-            record_id,
+            record_id: state.record_id.clone(),
             generations,
         })
     }
@@ -185,13 +201,13 @@ impl Member for FakeMember {
         Ok(self.state()?.revision())
     }
 
-    async fn names(&self, prefix: &str) -> Result<BTreeSet<String>, Error> {
+    async fn entries(&self, prefix: &str) -> Result<BTreeMap<String, Vec<u8>>, Error> {
         Ok(self
             .state()?
             .last()
             .data
-            .keys()
-            .filter_map(|key| Some(key.strip_prefix(prefix)?.to_owned()))
+            .iter()
+            .filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone().into())))
             .collect())
     }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use object_store::memory::InMemory;
@@ -17,7 +18,9 @@ use object_store::{
 use time::{Duration, OffsetDateTime};
 use tokio::time::Instant;
 
-use crate::store::{DataKey, Store};
+use super::fake_cluster::{identity_text, timeline_secret};
+use super::world::OWN_CLUSTER;
+use crate::store::{Store, TimelineInfo};
 
 /// The correct time.
 #[derive(Debug, Clone, Copy)]
@@ -60,27 +63,34 @@ pub(super) struct State {
 #[derive(Debug, Clone)]
 pub(super) struct FakeStore {
     clock: TrueClock,
-    /// The data identity of the clients.
-    identity: String,
     objects: Arc<InMemory>,
     state: Arc<Mutex<State>>,
 }
 
 impl FakeStore {
-    pub(super) fn new(clock: TrueClock, identity: String) -> Self {
-        Self { clock, identity, objects: Arc::default(), state: Arc::default() }
+    pub(super) fn new(clock: TrueClock) -> Self {
+        Self { clock, objects: Arc::default(), state: Arc::default() }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap()
     }
 
-    pub(super) fn key(&self) -> DataKey {
-        self.identity.parse().unwrap()
+    pub(super) fn without_keys(&self) -> Store {
+        Store::with_client("/fake".parse().unwrap(), Arc::new(self.clone()))
     }
 
+    /// A client with the keys of all timelines that the installations of the cluster have begun so far.
     pub(super) fn client(&self) -> Store {
-        Store::with_client("/fake".parse().unwrap(), Arc::new(self.clone())).with_key(&self.key())
+        let folders = self.objects.list_with_delimiter(None).now_or_never().unwrap().unwrap().common_prefixes;
+        let mut store = self.without_keys();
+        for info in folders.iter().filter_map(|folder| TimelineInfo::parse(folder.as_ref())) {
+            // The lowest byte of the owner is the number of the installation.
+            let mut key = timeline_secret(OWN_CLUSTER, info.owner.to_le_bytes()[0]).key(&info);
+            key.lineage = pki_certificates::lineage(None, &identity_text(OWN_CLUSTER));
+            store = store.with_key(key);
+        }
+        store
     }
 
     /// A working copy of the current content.
@@ -99,10 +109,10 @@ impl FakeStore {
 
     /// The paths that the service has written in its timelines.
     pub(super) async fn authentic_paths(&self) -> Vec<Path> {
-        let (mut paths, key) = (self.paths().await, self.key());
+        let (mut paths, client) = (self.paths().await, self.client());
         paths.retain(|path| {
             let (timeline, name) = path.as_ref().split_once('/').unwrap();
-            key.authentic_path(timeline, name).is_some()
+            client.key(timeline).is_ok_and(|key| key.authentic_path(timeline, name).is_some())
         });
         paths
     }

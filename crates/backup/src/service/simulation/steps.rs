@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::check::{self, Findings};
 use super::fake_store::Fault;
 use super::hostile;
-use super::world::{RECIPIENTS, VERIFY_INTERVAL, World, first_entry};
+use super::world::{VERIFY_INTERVAL, World, first_entry, other_recipient};
 use crate::store::Target;
 
 pub(super) const EIGHT_DAYS: i64 = 8 * 24 * 3600;
@@ -153,7 +153,9 @@ impl Step {
             }
             Self::RotateKey => world.change(|state| state.keys.generation = state.last().key + 1),
             Self::Revoke => world.change(|state| state.keys.admin_kubeconfig += 1),
-            Self::ChangeRecipient => world.change(|state| state.keys.recipient = RECIPIENTS[1]),
+            Self::ChangeRecipient => {
+                world.change(|state| state.keys.recipient = other_recipient(state.keys.recipient))
+            }
             Self::Disaster(ago) => disaster(world, findings, ago).await,
             Self::Recover => recover(world, findings).await,
             Self::Check => check::backup(world, findings).await,

@@ -14,17 +14,26 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::fake_cluster::{Data, ENCRYPTION, Entry, FakeCluster, Keys, State, identity_text};
+use super::fake_cluster::{
+    Data, ENCRYPTION, Entry, FakeCluster, Keys, State, identity_text, recipient, timeline_secret,
+};
 use super::fake_store::{FakeStore, TrueClock};
 use crate::service::environment::Transaction;
+use crate::service::recipients::Recipients;
 use crate::service::state::{Service, Settings};
 use crate::store::{Change, StoreConfig, Target};
 
 pub(super) const CLUSTER: &str = "demo";
 pub(super) const RETENTION: Duration = Duration::from_secs(500);
 pub(super) const VERIFY_INTERVAL: Duration = Duration::from_secs(40);
+/// The number of the cluster's data identity.
+pub(super) const OWN_CLUSTER: u8 = 1;
 /// The numbers of the operator's identities.
 pub(super) const RECIPIENTS: [u8; 2] = [100, 101];
+
+pub(super) fn other_recipient(current: u8) -> u8 {
+    RECIPIENTS[usize::from(current == RECIPIENTS[0])]
+}
 
 pub(super) fn store_config() -> StoreConfig {
     StoreConfig { url: "/fake".parse().unwrap(), credentials: None, ca_file: None }
@@ -60,7 +69,7 @@ impl World {
         let clock = TrueClock(Instant::now());
         let state = State {
             id: 1,
-            data_identity: 1,
+            data_identity: OWN_CLUSTER,
             history: vec![first_entry(1, clock.now(), Data::new(), 1)],
             ended: Vec::new(),
             compacted: 1,
@@ -75,7 +84,7 @@ impl World {
             record_id: None,
         };
 
-        let store = FakeStore::new(clock, identity_text(state.data_identity));
+        let store = FakeStore::new(clock);
         let mut world = Self {
             cluster: FakeCluster { clock, store, state: watch::Sender::new(state) },
             random: XorShiftRng::seed_from_u64(seed),
@@ -116,10 +125,15 @@ impl World {
             max_upload_delay: Duration::from_secs(2),
         };
 
-        let (registry, id) = (StatusRegistry::new("etcd-backup", Component::EtcdBackup, ""), self.state().id);
-        let key = identity_text(self.state().data_identity).parse().unwrap();
-        let service =
-            Service::new(settings, Box::new(self.cluster.clone()), registry.clone(), key, id.into());
+        let State { id, data_identity, keys, .. } = *self.state();
+        let writer = crate::service::writer::Writer {
+            shared_key: identity_text(data_identity).parse().unwrap(),
+            secret: timeline_secret(data_identity, id),
+            owner: u16::from_le_bytes([id, data_identity]).into(),
+            recipients: Recipients::new(&[recipient(keys.recipient)]),
+        };
+        let registry = StatusRegistry::new("etcd-backup", Component::EtcdBackup, "");
+        let service = Service::new(settings, Box::new(self.cluster.clone()), registry.clone(), writer);
 
         let stop = CancellationToken::new();
         let stopped = stop.clone();

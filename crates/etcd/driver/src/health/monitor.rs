@@ -90,7 +90,7 @@ impl VolumeState {
             received_bytes: if serves { 0 } else { volume.received_bytes() },
             defrag_file_modified: if serves { None } else { volume.defrag_file_modified() },
             database_inode: volume.database_inode(),
-            has_recovery_files: volume.has_recovery_files(),
+            has_recovery_files: volume.has_recovery_files()?,
         })
     }
 }

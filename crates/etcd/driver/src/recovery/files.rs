@@ -141,8 +141,8 @@ impl From<StoredPosition> for Position {
 
 impl VolumeFiles {
     /// Whether a recovery is requested or in progress.
-    pub(crate) fn has_recovery_files(&self) -> bool {
-        [REQUEST, CHECKPOINT].into_iter().any(|name| self.has_file(name))
+    pub(crate) fn has_recovery_files(&self) -> Result<bool, VolumeError> {
+        Ok(self.has_file(REQUEST)? || self.has_file(CHECKPOINT)?)
     }
 
     pub(crate) fn recovery_request(&self) -> Result<Option<Request>, VolumeError> {

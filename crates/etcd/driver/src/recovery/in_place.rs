@@ -316,7 +316,7 @@ impl Session<'_> {
     async fn commit(&self, checkpoint: Checkpoint, deadline: Instant) -> Result<(), SessionError> {
         let member = self.member;
         let _exclusive = self.recovery.steps.lock().await;
-        if member.volume.blocking(|volume| Ok(volume.has_recovery_files())).await? {
+        if member.volume.blocking(VolumeFiles::has_recovery_files).await? {
             return Err(SessionError::Unfinished);
         }
 

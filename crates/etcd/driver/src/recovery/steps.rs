@@ -13,7 +13,7 @@ use super::view::{observe, record_state};
 use crate::error::StepError;
 use crate::member::{Member, initial_members, unix_time};
 use crate::record::{ClusterRecord, Creation, InitialMember};
-use crate::volume::{CrashHistory, RECOVERED, VolumeFiles};
+use crate::volume::{CrashHistory, RECOVERED, VolumeFiles, exists};
 
 /// The result of [`advance`].
 pub(crate) enum Advance {
@@ -137,7 +137,7 @@ async fn observe_progress(
 ) -> Result<RecoveryProgress, StepError> {
     let record = record_state(member).await;
     let data = member.volume.blocking(VolumeFiles::read).await?.data;
-    let built = member.volume.blocking(|volume| Ok(volume.built().exists())).await?;
+    let built = member.volume.blocking(|volume| exists(&volume.built())).await?;
 
     Ok(RecoveryProgress {
         nonce: checkpoint.nonce().to_owned(),

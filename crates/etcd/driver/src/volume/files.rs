@@ -365,8 +365,8 @@ impl VolumeFiles {
         serde_json::from_slice(&bytes).map(Some).map_err(|source| VolumeError::Damaged { path, source })
     }
 
-    pub(crate) fn has_file(&self, name: &str) -> bool {
-        self.root.join(name).exists()
+    pub(crate) fn has_file(&self, name: &str) -> Result<bool, VolumeError> {
+        exists(&self.root.join(name))
     }
 
     pub(crate) fn write_json<T: Serialize + ?Sized>(&self, name: &str, value: &T) -> Result<(), VolumeError> {
@@ -406,6 +406,11 @@ pub(crate) fn remove_directory(path: &Path) -> Result<(), VolumeError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(io_error("remove", path)(error)),
     }
+}
+
+/// Whether `path` exists. A failed lookup is an error.
+pub(crate) fn exists(path: &Path) -> Result<bool, VolumeError> {
+    path.try_exists().map_err(io_error("access", path))
 }
 
 pub(crate) fn io_error(action: &'static str, path: &Path) -> impl Fn(io::Error) -> VolumeError {

@@ -136,7 +136,10 @@ proptest! {
         let imported = restore(&newest, &at_target, 1).unwrap();
         prop_assert_eq!(imported.kubernetes_version.as_deref(), Some("1.36.1"));
         let restored = read_back(&imported);
-        prop_assert_eq!(restored.data_identity(), &newest.identity);
+        let secrets = restored.backup_secrets();
+        prop_assert_eq!(secrets.lineage.clone(), Some(pki_certificates::lineage(None, &newest.identity)));
+        prop_assert_ne!(&secrets.data_identity, &newest.identity);
+        prop_assert_ne!(&secrets.timeline_secret, &newest.timeline_secret);
         prop_assert_eq!(restored.admin_kubeconfig(), 3);
         prop_assert!(restored.are_restored() && !keys.are_restored());
         for id in *KeySetId::ALL {

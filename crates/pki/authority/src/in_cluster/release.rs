@@ -28,6 +28,8 @@ pub(super) struct Release {
     pub(super) creator: String,
     /// Where missing keys come from. Without a source, they are generated.
     pub(super) key_source: Option<KeySource>,
+    /// See [`crate::ReleaseSettings::backup_check`].
+    pub(super) backup_check: Option<String>,
     /// Whether to maintain the Secret with the metrics client certificate.
     pub(super) metrics_client: bool,
     pub(super) client_secrets: Vec<ClientSecret>,

@@ -11,7 +11,9 @@ use time::OffsetDateTime;
 use super::secret_error::SecretStoreError;
 use super::secret_plan::ORDER;
 use crate::AuthorityKeys;
-use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, manifest_hash, other_format};
+use crate::generate::{
+    FORMAT_VERSION, MANIFEST, Manifest, add_timeline_secret, json, manifest_hash, other_format,
+};
 use crate::key_set_id::KeySetId;
 use crate::keys::{PairError, SigningAuthority};
 use crate::rotation::StoredKeys;
@@ -51,22 +53,23 @@ impl Contents<'_> {
         // The manifest must not vouch for unusable keys.
         let _verified = self.assemble()?;
 
-        let manifest = Manifest {
-            format_version: FORMAT_VERSION,
-            created: now,
-            sha256: self
-                .secrets
-                .iter()
-                .map(|(id, secret)| (id.name().to_owned(), fingerprint_of(data(secret))))
-                .collect(),
-            origin: None,
-            admin_kubeconfig: None,
-            data_identity: pki_age::Identity::generate_text(),
-        };
+        let checksums =
+            self.secrets.iter().map(|(id, secret)| (id.name().to_owned(), fingerprint_of(data(secret))));
+        Ok(self.holder_with(Manifest::new(now, checksums.collect()).to_file()))
+    }
 
-        let Some(mut first) = self.secrets.get(&MANIFEST_HOLDER).cloned() else { return Ok(None) };
-        first.data.get_or_insert_default().insert(MANIFEST.to_owned(), ByteString(json(&manifest)));
-        Ok(Some(first))
+    /// Returns the first Secret with a timeline secret in its manifest, or `None` if it needs none.
+    pub(super) fn with_timeline_secret(&self) -> Result<Option<Secret>, SecretStoreError> {
+        let lacks_secret = self.manifest()?.is_some_and(|manifest| manifest.timeline_secret.is_empty());
+        let manifest = self.manifest_bytes().filter(|_| lacks_secret);
+        Ok(manifest.and_then(|manifest| self.holder_with(add_timeline_secret(manifest))))
+    }
+
+    /// Returns the first Secret with another `manifest`.
+    fn holder_with(&self, manifest: Vec<u8>) -> Option<Secret> {
+        let mut first = self.secrets.get(&MANIFEST_HOLDER).cloned()?;
+        first.data.get_or_insert_default().insert(MANIFEST.to_owned(), ByteString(manifest));
+        Some(first)
     }
 
     /// Verifies the Secrets against the manifest or their own checksums, and returns the keys.

@@ -79,6 +79,13 @@ impl SecretStore {
                     }
                     checked?;
 
+                    if let Some(first) =
+                        self.contents(&secrets, |contents| contents.with_timeline_secret())?
+                    {
+                        self.replace_manifest(&first).await?;
+                        continue;
+                    }
+
                     let contents = secrets
                         .into_iter()
                         .map(|(id, secret)| (id, secret.data.unwrap_or_default()))
@@ -150,7 +157,10 @@ impl SecretStore {
 
     /// Fails if trust bundles exist without any Secret. That means the Secrets were deleted, since
     /// an uninstall removes the bundles and keeps the Secrets.
-    async fn reject_lost_keys(&self, secrets: &BTreeMap<KeySetId, Secret>) -> Result<(), SecretStoreError> {
+    pub(super) async fn reject_lost_keys(
+        &self,
+        secrets: &BTreeMap<KeySetId, Secret>,
+    ) -> Result<(), SecretStoreError> {
         if !secrets.is_empty() {
             return Ok(());
         }
@@ -215,7 +225,11 @@ impl SecretStore {
     ) -> Result<(), SecretStoreError> {
         let first = self.contents(secrets, |contents| contents.with_manifest(now))?;
         let Some(first) = first else { return Ok(()) };
-        match replace(&self.api, &first).await {
+        self.replace_manifest(&first).await
+    }
+
+    async fn replace_manifest(&self, first: &Secret) -> Result<(), SecretStoreError> {
+        match replace(&self.api, first).await {
             // Another replica wrote first. The next pass reads its manifest.
             Err(error) if error.is_conflict() => Ok(()),
             other => other.map(drop).map_err(Into::into),

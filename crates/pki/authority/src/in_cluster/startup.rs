@@ -1,8 +1,11 @@
 //! The conditions that a replica waits for at startup: keys, authentication and API server
 //! addresses.
 
+use std::collections::BTreeMap;
+
+use base_names::objects::{BACKUP_CHECK_PASSED_KEY, BACKUP_CHECK_PROBLEM_KEY};
 use base_wait::{CheckResult, Condition, Progress};
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use net::health::{Problem, Reason, State, StatusRegistry};
 use net::management_api::{ManagementApi, find};
 use pki_certificates::SubjectAltName;
@@ -18,6 +21,8 @@ pub(super) struct KeysOpened {
     pub(super) store: SecretStore,
     /// Where missing keys come from. Without a source, they are generated.
     pub(super) source: Option<super::import::KeySource>,
+    /// See [`crate::ReleaseSettings::backup_check`].
+    pub(super) backup_check: Option<String>,
     /// The names that an imported CA must be allowed to sign.
     pub(super) names: crate::ServedNames,
     pub(super) registry: StatusRegistry,
@@ -65,10 +70,34 @@ impl Condition for KeysOpened {
 impl KeysOpened {
     /// Imports the keys if they have a source, and then reads or creates them.
     async fn open(&self, now: OffsetDateTime) -> Result<OpenedSecrets, SecretStoreError> {
+        self.await_backup_check().await?;
         if let Some(source) = &self.source {
             Box::pin(self.store.import(source, &self.names, now)).await?;
         }
         self.store.open_or_create(now).await
+    }
+
+    /// Fails while there are no keys and etcd-backup has not allowed an empty control plane. Reports the
+    /// problem that etcd-backup has found.
+    async fn await_backup_check(&self) -> Result<(), SecretStoreError> {
+        let Some(name) = &self.backup_check else { return Ok(()) };
+        let found = find::<ConfigMap>(&self.store.api, name).await?;
+        let result = found.and_then(|found| found.data).unwrap_or_default();
+
+        // Any key Secret shows that the control plane is not new, or that another replica has gone ahead.
+        if result.contains_key(BACKUP_CHECK_PASSED_KEY) || !self.store.read().await?.is_empty() {
+            self.registry.problem("backupCheck", None);
+            return Ok(());
+        }
+        self.store.reject_lost_keys(&BTreeMap::new()).await?;
+
+        let problem = result.get(BACKUP_CHECK_PROBLEM_KEY).and_then(|text| serde_json::from_str(text).ok());
+        let reason = match &problem {
+            Some(Problem { message, .. }) => message.clone(),
+            None => "etcd-backup has not checked backup.url for an earlier backup yet".to_owned(),
+        };
+        self.registry.problem("backupCheck", problem);
+        Err(SecretStoreError::Awaited(reason))
     }
 
     /// Turns `error` into the reason of the wait. An error that needs an operator is logged once.

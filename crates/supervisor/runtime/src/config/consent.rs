@@ -25,7 +25,7 @@ pub enum Loss {
     Backup,
     /// A value protects less than before. The ID is its key, and a hash of the change.
     Protection,
-    /// A restore drops the work in a later timeline. The ID is that timeline's.
+    /// A restore or an empty control plane drops the work in a timeline. The ID is that timeline's.
     Timeline,
     /// A restore undoes rotations, because it cannot open the newest keys. The ID is the restored timeline's.
     NewestKeys,

@@ -86,6 +86,7 @@ pub struct State {
     pub cluster_record: Option<Location>,
     pub version_record: Option<Location>,
     pub settings_record: Option<Location>,
+    pub backup_check: Option<Location>,
     pub restart_lock: Option<Location>,
     pub authority: AuthorityState,
 }

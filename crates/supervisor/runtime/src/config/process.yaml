@@ -68,6 +68,9 @@ state:
   # -- File or ConfigMap with the values that the cluster depends on. A process does not start with
   # a change that would damage the cluster. The certificate authority creates the ConfigMap.
   settingsRecord:
+  # -- Existing ConfigMap in which etcd-backup confirms that the store has no earlier backup with the name
+  # of this control plane. The certificate authority waits for that before it creates keys.
+  backupCheck:
   # -- Directory or Lease that lets only one replica at a time restart for new CAs or keys.
   # Without it, the replicas in `peers` agree on an order through `/statusz`.
   restartLock:

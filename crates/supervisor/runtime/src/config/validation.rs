@@ -133,7 +133,12 @@ fn reject_file_contents(Config { api_server: api, backup, restore, .. }: &Config
             "set apiServer.jwtAuthenticatorsFile",
         ),
         (backup.ca_bundle.is_some(), "backup.caBundle", "set backup.caFile"),
-        (backup.credentials_secret.is_some(), "backup.credentialsSecret", "set backup.credentialsDirectory"),
+        // Beside the directory, the name of the Secret only appears in remedies.
+        (
+            backup.credentials_secret.is_some() && backup.credentials_directory.is_none(),
+            "backup.credentialsSecret",
+            "set backup.credentialsDirectory",
+        ),
         (restore.ca_bundle.is_some(), "restore.caBundle", "set restore.caFile"),
         (
             restore.credentials_secret.is_some(),

@@ -40,6 +40,11 @@ pub trait Service: Sized {
     /// Returns the certificates, keys and trust bundles that the service needs.
     fn credentials(&self) -> Credentials;
 
+    /// Runs while the certificates are awaited, and is canceled once they exist.
+    fn while_bootstrapping(&self, _context: &Context) -> impl Future<Output = ()> {
+        async {}
+    }
+
     /// Runs until `stop` is canceled. The certificates exist. An error terminates the process.
     fn serve(
         self,

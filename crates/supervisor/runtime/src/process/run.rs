@@ -377,7 +377,17 @@ pub(crate) async fn run_service<S: Service>(
     // A service has no child, and thus no SIGTERM to delay.
     let (mut process, _restart_requests) =
         Process::set_up(config, settings, credentials, ChildBinary::default(), Duration::ZERO).await?;
-    if process.bootstrap(&signals).await? == Bootstrap::StopRequested {
+
+    let context = process.context.clone();
+    let meanwhile = async {
+        service.while_bootstrapping(&context).await;
+        std::future::pending().await
+    };
+    let bootstrap = tokio::select! {
+        bootstrap = process.bootstrap(&signals) => bootstrap?,
+        never = meanwhile => never,
+    };
+    if bootstrap == Bootstrap::StopRequested {
         process.shut_down().await;
         return Ok(0);
     }

@@ -125,7 +125,7 @@ impl FenceCheck {
     pub async fn until_open(&self) {
         // Skip the gate if there is no file, because the gate would report a wait before every start
         // of the child.
-        if matches!(&self.place, Place::File(path) if !path.exists()) {
+        if matches!(&self.place, Place::File(path) if matches!(path.try_exists(), Ok(false))) {
             return;
         }
         self.gate.pass(&self.place, PACE, &self.registry).await;
@@ -141,8 +141,11 @@ impl Condition for &Place {
 
     async fn check(&mut self) -> CheckResult<()> {
         match *self {
-            Place::File(path) if path.exists() => CheckResult::NotYet(RESTORING.to_owned()),
-            Place::File(_) => CheckResult::Met(()),
+            Place::File(path) => match path.try_exists() {
+                Ok(false) => CheckResult::Met(()),
+                Ok(true) => CheckResult::NotYet(RESTORING.to_owned()),
+                Err(error) => CheckResult::NotYet(format!("cannot access {}: {error}", path.display())),
+            },
             Place::ConfigMap { api, name } => match Fence::read(api, name).await {
                 Ok(None) => CheckResult::Met(()),
                 Ok(Some(Fence::Restore(_))) => CheckResult::NotYet(RESTORING.to_owned()),

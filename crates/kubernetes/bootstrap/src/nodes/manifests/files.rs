@@ -136,11 +136,12 @@ fn files(source: &ManifestSource) -> Result<Vec<File>, SourceError> {
         ManifestLocation::Directory(path) => (format!("directory {}", path.display()), path.clone()),
     };
 
-    let entries = directory
-        .read_dir()
+    // A file that was left out after an error would count as removed, and its objects would be deleted.
+    let listed = directory.read_dir().and_then(|entries| {
+        entries.filter_map(|entry| entry.and_then(|it| file(&it, source, &location)).transpose()).collect()
+    });
+    let mut files: Vec<File> = listed
         .map_err(|error| SourceError::Unreadable { location: location.clone(), cause: error.to_string() })?;
-    let mut files: Vec<File> =
-        entries.flatten().filter_map(|entry| file(&entry, source, &location)).collect();
     if files.is_empty() {
         return Err(SourceError::Empty { location });
     }
@@ -150,11 +151,20 @@ fn files(source: &ManifestSource) -> Result<Vec<File>, SourceError> {
 }
 
 /// Returns `None` for an entry that is no manifest. `location` names the source in messages.
-fn file(entry: &std::fs::DirEntry, source: &ManifestSource, location: &str) -> Option<File> {
+fn file(entry: &std::fs::DirEntry, source: &ManifestSource, location: &str) -> io::Result<Option<File>> {
     // The kubelet keeps its own files under hidden names.
-    let name = entry.file_name().into_string().ok().filter(|it| !it.starts_with('.'))?;
+    let name = entry.file_name().to_string_lossy().into_owned();
+    if name.starts_with('.') {
+        return Ok(None);
+    }
+
     let path = entry.path();
-    let metadata = path.metadata().ok().filter(std::fs::Metadata::is_file)?;
+    let metadata = match path.metadata() {
+        Ok(metadata) if metadata.is_file() => metadata,
+        // The kubelet removes the link to a deleted key only after the file.
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => return Ok(None),
+    };
 
     let origin = Origin {
         file: format!("{name} in {location}"),
@@ -163,7 +173,7 @@ fn file(entry: &std::fs::DirEntry, source: &ManifestSource, location: &str) -> O
     };
     let version =
         FileVersion { modified: metadata.modified().ok(), size: metadata.len(), inode: metadata.ino() };
-    Some(File { origin, path, version })
+    Ok(Some(File { origin, path, version }))
 }
 
 /// Returns the text of a file, which may be compressed. `kubectl` also accepts UTF-16.

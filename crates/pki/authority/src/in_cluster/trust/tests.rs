@@ -72,6 +72,7 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
         creator: "uid".to_owned(),
         token_algorithm: None,
         key_source: None,
+        backup_check: None,
         owner: Owner::new(api.clone(), &objects, true),
         etcd_stateful_set: None,
         addresses: Addresses::new(Vec::new(), 6443, &objects, "tenants"),

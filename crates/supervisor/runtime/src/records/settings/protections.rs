@@ -265,7 +265,7 @@ mod tests {
             for (step, (hours, keeps, consents)) in (0..).zip(steps) {
                 let now = NOW + time::Duration::seconds(step * REVERT_PERIOD);
                 let time = Duration::from_hours(hours);
-                values.backup.retention = crate::config::Retention(time);
+                values.backup.retention = Retention(time);
                 values.certificate_authority.rotation.encryption_key_retention = Some(Retention(time));
                 values.keep_state_on_uninstall = keeps;
                 if consents {
