@@ -93,7 +93,8 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
         permissions.push(Permission::new("", "pods", Vec::new(), &["list"]));
     }
     if component == Component::EtcdBackup {
-        permissions.push(Permission::config_maps(vec![objects.pause_record()], &["patch"]));
+        permissions
+            .push(Permission::config_maps(vec![objects.pause_record(), objects.backup_check()], &["patch"]));
         permissions.push(Permission::new(
             "apps",
             "deployments",
@@ -155,7 +156,7 @@ fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
         Permission::new("", "secrets", secrets, OWN),
         Permission::new("", "secrets", watched, &["watch"]),
         Permission::config_maps(vec![objects.trust()], &[OWN, &["watch"]].concat()),
-        Permission::config_maps(vec![objects.anchor()], &["get"]),
+        Permission::config_maps(vec![objects.anchor(), objects.backup_check()], &["get"]),
         // Sets the owner references that decide whether the records survive an uninstall.
         Permission::config_maps(
             vec![objects.cluster_record(), objects.version_record()],

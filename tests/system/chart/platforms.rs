@@ -23,7 +23,7 @@ fn no_values_file_of_the_chart_lets_a_process_delete_state() -> Result<()> {
     let mut checked = 0;
     for entry in std::fs::read_dir(repository_root().join(CHART))? {
         let file = entry?.file_name().to_string_lossy().into_owned();
-        if !file.starts_with("values") || !file.ends_with(".yaml") {
+        if !file.starts_with("values") || file.strip_suffix(".yaml").is_none() {
             continue;
         }
 

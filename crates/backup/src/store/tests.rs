@@ -543,7 +543,7 @@ fn a_key_in_the_place_of_its_path_is_not_quoted() {
     net::tls::install_provider();
     let directory = tempfile::tempdir().unwrap();
     let key = r#"{"type": "service_account", "private_key": "planted"}"#;
-    std::fs::write(directory.path().join("GOOGLE_SERVICE_ACCOUNT"), key).unwrap();
+    base_fs::write_private(&directory.path().join("GOOGLE_SERVICE_ACCOUNT"), key.as_bytes()).unwrap();
 
     let credentials = Some(directory.path().to_owned());
     let config = StoreConfig { url: "gs://bucket".parse().unwrap(), credentials, ca_file: None };

@@ -139,6 +139,11 @@ impl ReleaseObjects {
         self.named("settings-record")
     }
 
+    /// The ConfigMap in which etcd-backup allows a new control plane to start empty.
+    pub fn backup_check(&self) -> String {
+        self.named("backup-check")
+    }
+
     /// The ConfigMap in which etcd-backup leaves its last result. It exists only during a pause.
     pub fn pause_record(&self) -> String {
         self.named("pause-record")

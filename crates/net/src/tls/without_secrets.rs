@@ -1,4 +1,4 @@
-//! Replaces the errors of libraries that quote a key, a token or a login plugin's arguments. No I/O.
+//! Replaces the errors of libraries that quote a key, a token or a login plugin's arguments.
 
 use kube::client::{AuthError, RustlsTlsError};
 use kube::config::AuthInfo;

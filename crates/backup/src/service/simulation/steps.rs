@@ -154,7 +154,7 @@ impl Step {
             Self::RotateKey => world.change(|state| state.keys.generation = state.last().key + 1),
             Self::Revoke => world.change(|state| state.keys.admin_kubeconfig += 1),
             Self::ChangeRecipient => {
-                world.change(|state| state.keys.recipient = other_recipient(state.keys.recipient))
+                world.change(|state| state.keys.recipient = other_recipient(state.keys.recipient));
             }
             Self::Disaster(ago) => disaster(world, findings, ago).await,
             Self::Recover => recover(world, findings).await,

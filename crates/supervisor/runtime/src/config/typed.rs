@@ -33,6 +33,7 @@ const EXTERNAL_KEY_RETENTION: Duration = Duration::from_hours(30 * 24);
 /// Every setting that a process reads.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "the fields are the keys of the configuration")]
 pub struct Config {
     pub kubernetes_version: Option<String>,
     pub emulated_version: Option<Text<KubernetesVersion>>,
