@@ -54,7 +54,11 @@ pub(crate) async fn verify(
     for folder in store.unverified(is_skipped).await? {
         response.success = false;
         // Writing to a String cannot fail.
-        let _ = writeln!(response.text, "{}", StoreError::NoKey { object: folder.to_string() });
+        let _ = writeln!(
+            response.text,
+            "{folder}: not verified, because this identity opens none of its key bundles; if backup.recipients \
+             has changed, add the earlier identity to the file, or select one timeline with --cluster"
+        );
     }
 
     for timeline in selected {

@@ -19,16 +19,16 @@ use supervisor_runtime::config::{AcceptedChanges, Loss};
 
 use crate::service::error::Error;
 use crate::service::state::Settings;
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, TimelineInfo};
 
 /// The longest time between two checks.
 const LONGEST_RETRY: Duration = Duration::from_secs(5);
 
 /// The newest timeline of a control plane that had the same name. `Display` says why that matters.
 #[derive(Debug, thiserror::Error)]
-#[error("this control plane would start empty, but backup.url has the backup {timeline} of its name")]
+#[error("this control plane would start empty, but backup.url has a backup of {}", timeline.cluster)]
 pub struct EarlierBackup {
-    timeline: String,
+    timeline: TimelineInfo,
 }
 
 impl EarlierBackup {
@@ -39,8 +39,9 @@ impl EarlierBackup {
         accepted: &AcceptedChanges,
     ) -> Result<Option<Self>, StoreError> {
         let newest = store.newest_with_base(|folder| folder.cluster == name).await?;
-        let timeline = newest.map(|folder| folder.to_string());
-        Ok(timeline.filter(|id| !accepted.allows(Loss::Timeline, id)).map(|timeline| Self { timeline }))
+        Ok(newest
+            .filter(|it| !accepted.allows(Loss::Timeline, &it.to_string()))
+            .map(|timeline| Self { timeline }))
     }
 
     /// The remedy on one machine.
@@ -49,7 +50,7 @@ impl EarlierBackup {
         let mut values = self.restore_values(backup, "credentialsDirectory", directory);
         values["identityFile"] = "identity.txt".into();
         self.remedy(
-            "check the path of your age identity",
+            "put your age identity into identity.txt",
             &values,
             backup.ca_bundle.is_some().then_some("caBundle"),
         )
@@ -75,7 +76,8 @@ impl EarlierBackup {
 
     /// The section `restore` without the identity. `key` is the name of the value with the `credentials`.
     fn restore_values(&self, backup: &Backup, key: &str, credentials: Option<String>) -> serde_json::Value {
-        let mut values = json!({"url": backup.url, "cluster": self.timeline});
+        // With the name instead of an ID, the restore asks if an older timeline may have the latest state.
+        let mut values = json!({"url": backup.url, "cluster": self.timeline.cluster});
         if let Some(credentials) = credentials {
             values[key] = credentials.into();
         }
@@ -87,15 +89,15 @@ impl EarlierBackup {
         let copy = copied.map(|keys| format!(" with your {keys} from backup")).unwrap_or_default();
         format!(
             "to restore it, {preparation}, save {} as a file, and merge it into your values{copy}; to start empty instead, add {} to \
-             acceptedChanges, or use another backup.url",
+             acceptedChanges, which deletes nothing",
             json!({"restore": values}),
-            Loss::Timeline.entry(&self.timeline)
+            Loss::Timeline.entry(&self.timeline.to_string())
         )
     }
 }
 
 /// Writes the result of the check into the ConfigMap `state.backupCheck`, until it has passed. Does nothing
-/// without that value, or if the control plane already has keys.
+/// without that value, or if the control plane has published its CAs.
 pub(super) async fn check_for_release(settings: &Settings, context: &Context) {
     let state = &context.config.state;
     let Some(name) = state.backup_check.as_ref().and_then(Location::object) else { return };

@@ -229,9 +229,16 @@ impl Catalog {
         Err(PlanError::OtherInstallation { timeline: plan.timeline.id })
     }
 
-    /// The newest timeline with data of the control plane `cluster`.
+    /// The timeline with the latest work of the control plane `cluster`. That is the newest with data, unless
+    /// its writer has gone back to an older one, as after a rollback of etcd-backup.
     pub fn newest(&self, cluster: &str) -> Option<&Timeline> {
-        self.timelines.iter().rfind(|it| it.info.cluster == cluster && it.has_data())
+        let newest = self.timelines.iter().rfind(|it| it.info.cluster == cluster && it.has_data())?;
+        let has_outlasted = |older: &&Timeline| {
+            older.has_history_of(newest)
+                && older.last_active() > newest.last_active()
+                && older.highest_revision() > newest.highest_revision()
+        };
+        self.timelines.iter().rfind(has_outlasted).or(Some(newest))
     }
 }
 
@@ -250,9 +257,7 @@ impl Timeline {
     ) -> Result<(), PlanError> {
         // A new key divides one history into two timelines. An operator who names a point in that history
         // means to drop what follows it, as within one timeline.
-        let is_same_history = |other: &Self| {
-            (other.info.owner, other.info.etcd_cluster_id) == (self.info.owner, self.info.etcd_cluster_id)
-        };
+        let is_dropped = |other: &Self| target == Target::Latest || !other.has_history_of(self);
 
         // An operator can name this timeline only after it has begun, as for a move back. That
         // choice already passes over the timelines that had ended by then.
@@ -260,7 +265,7 @@ impl Timeline {
         let newest_dropped = current
             .into_iter()
             .filter(|other| other.id != self.id)
-            .filter(|other| target == Target::Latest || !is_same_history(other))
+            .filter(|other| is_dropped(other))
             .filter(|other| !(is_named && other.ended_before(self.info.created)))
             .max_by_key(|other| other.info.created);
 
@@ -271,6 +276,11 @@ impl Timeline {
             }),
             _ => Ok(()),
         }
+    }
+
+    /// Whether one control plane has written both timelines from the same etcd cluster.
+    fn has_history_of(&self, other: &Self) -> bool {
+        (self.info.owner, self.info.etcd_cluster_id) == (other.info.owner, other.info.etcd_cluster_id)
     }
 
     /// Whether the timeline began before `time`, and has not been active since.

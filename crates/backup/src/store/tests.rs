@@ -299,6 +299,27 @@ fn a_later_timeline_must_be_ignored_by_name_each_time() {
 }
 
 #[test]
+fn after_a_rollback_of_the_writer_the_older_timeline_has_the_latest_work() {
+    let (continued, left) = (named("demo", 1, 50), named("demo", 20, 30));
+    let catalog = Catalog { timelines: vec![continued.clone(), left.clone()] };
+    let check = |selected: &Timeline| {
+        selected.check_replaces(
+            catalog.newest("demo"),
+            Some(&selected.id),
+            Target::Latest,
+            &AcceptedChanges::default(),
+        )
+    };
+
+    assert!(matches!(catalog.plan(None, Target::Latest), Err(PlanError::AmbiguousTimeline { .. })));
+    assert_eq!(check(&continued), Ok(()));
+    assert_eq!(
+        check(&left),
+        Err(PlanError::DropsWork { selected: left.id.clone(), other: continued.id.clone() })
+    );
+}
+
+#[test]
 fn only_an_ancestor_that_has_ended_can_be_deleted() {
     let owned = |cluster, created, owner| TimelineInfo { owner, ..info(cluster, created) };
     let all = [

@@ -95,7 +95,9 @@ fn what_a_purge_removes(name: &ClusterName, config: Option<&Config>) -> String {
         );
     }
 
-    "all its data is removed".to_owned()
+    // Without values, it is unknown whether there is a backup.
+    let removed = if config.is_some() { "all its data" } else { "its state directory" };
+    format!("{removed} is removed")
 }
 
 /// Returns the process that holds the state directory's lock, or `None` if the lock is free.

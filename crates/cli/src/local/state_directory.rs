@@ -154,7 +154,9 @@ pub(crate) fn find_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Op
         );
     }
 
-    serde_json::from_slice(&bytes).map(Some).map_err(|error| match rejected_values(&bytes) {
+    let mut fields = serde_json::from_slice(&bytes).with_context(|| damaged(&path))?;
+    convert_retentions(&mut fields);
+    Manifest::deserialize(&fields).map(Some).map_err(|error| match rejected_values(&fields) {
         Some(source) => anyhow!(source).context(format!(
             "{} has values that this pilothouse cannot read; use the pilothouse that wrote it, or \
              remove them from the file",
@@ -164,10 +166,21 @@ pub(crate) fn find_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Op
     })
 }
 
+/// Rewrites saved retentions such as `90m` to `0h90m`. New values reject minutes alone, but format 2 allows them.
+fn convert_retentions(manifest: &mut serde_json::Value) {
+    for key in ["backup/retention", "certificateAuthority/rotation/encryptionKeyRetention"] {
+        if let Some(serde_json::Value::String(text)) =
+            manifest.pointer_mut(&format!("/settings/values/{key}"))
+            && text.strip_suffix('m').is_some_and(|minutes| minutes.parse::<u64>().is_ok())
+        {
+            text.insert_str(0, "0h");
+        }
+    }
+}
+
 /// Returns why the values in a manifest are invalid, if they are. A newer version adds keys without
 /// a new format version, so an unknown key is not damage.
-fn rejected_values(manifest: &[u8]) -> Option<ConfigError> {
-    let fields: serde_json::Value = serde_json::from_slice(manifest).ok()?;
+fn rejected_values(fields: &serde_json::Value) -> Option<ConfigError> {
     let values = Document::deserialize(fields.pointer("/settings/values")?).ok()?;
     Values::try_from(values).err()
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use anyhow::bail;
 use backup::service::earlier_backup::EarlierBackup;
 use backup::store::{Store, StoreConfig};
 use base_telemetry::error_chain;
@@ -30,7 +31,7 @@ pub(crate) async fn check_backup(
     config: &Config,
     state_directory: &Path,
     empty: Option<&str>,
-) -> Result<(), ConfigError> {
+) -> anyhow::Result<()> {
     let Some(mut store) = StoreConfig::for_backup(config)? else { return Ok(()) };
     let _bundle = trust(&mut store, config.backup.ca_bundle.as_deref())?;
     let failed = |error: &dyn std::error::Error| ConfigError::new("backup.url", error_chain(error));
@@ -53,9 +54,7 @@ pub(crate) async fn check_backup(
         .await
         .map_err(|error| failed(&error))?
     {
-        Some(found) => {
-            Err(ConfigError::new("backup.url", format!("{found}; {}", found.local_remedy(&config.backup))))
-        }
+        Some(found) => bail!("{found}; {}", found.local_remedy(&config.backup)),
         None => Ok(()),
     }
 }

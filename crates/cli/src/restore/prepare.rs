@@ -145,8 +145,7 @@ pub(super) async fn prepare(
     request: &RestoreRequest,
 ) -> Result<Prepared> {
     let identity_text = base_fs::read_mounted_secret(&request.identity_file, MAX_IDENTITY_SIZE)?;
-    let wrong_identity =
-        "cannot open the current keys; pass an identity whose public key is in backup.recipients";
+    let wrong_identity = "cannot open the current keys; add an identity whose public key is in backup.recipients to the identity file";
     let identity: Identity = String::from_utf8_lossy(&identity_text).parse().context(wrong_identity)?;
 
     let mut backup = connect_backup(instances).await?;

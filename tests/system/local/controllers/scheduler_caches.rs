@@ -40,7 +40,8 @@ async fn a_failover_gives_no_device_to_a_second_claim() {
     plane.until_ready(TIMEOUT).await;
     let (leader, _) = schedulers(&plane).await;
     assert_ne!(leader.name, standby.name);
-    send_signal(leader.supervisor_pid.unwrap(), Signal::SIGTERM);
+    // A leader that was terminated could win its Lease back.
+    let _stopped = (Frozen::supervisor_of(&leader), Frozen::of(&leader));
     let leads = |it: &Instance| it.pid == standby.pid && it.leader == Some(true);
     plane.until("the standby leads", TIMEOUT, |all| all.iter().any(leads)).await;
 

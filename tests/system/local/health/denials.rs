@@ -106,16 +106,24 @@ async fn a_scheduler_stays_unready_if_the_operator_has_disabled_an_api_that_it_n
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scheduler_names_the_api_that_a_feature_gate_needs() {
-    // The standby must stop a rollout too, although it needs no caches.
     let values = "--set=featureGates.GenericWorkload=true,scheduler.replicas=2";
     let plane = LocalPlane::starting(&[&SMALLEST[..], &[values]].concat());
-    plane
-        .until("both schedulers name the resource and the flag", TIMEOUT, |all| {
-            ["kube-scheduler-0", "kube-scheduler-1"].iter().all(|name| {
-                let scheduler = format!("{:?}", all.iter().find(|it| it.name == *name && !it.ready));
-                scheduler.contains("v1beta1.PodGroup") && scheduler.contains("--runtime-config")
-            })
+    let names_flag = |instance: &Instance| {
+        let row = format!("{instance:?}");
+        !instance.ready && row.contains("v1beta1.PodGroup") && row.contains("--runtime-config")
+    };
+    let is_scheduler = |it: &&Instance| it.component == "kube-scheduler";
+    let all = plane
+        .until("the leader names the resource and the flag", TIMEOUT, |all| {
+            all.iter().filter(is_scheduler).any(|it| it.leader == Some(true) && names_flag(it))
         })
+        .await;
+
+    // A replica that starts beside a leader must stop a rollout too, although a standby needs no caches.
+    let standby = all.iter().filter(is_scheduler).find(|it| it.leader != Some(true)).unwrap();
+    send_signal(standby.supervisor_pid.unwrap(), Signal::SIGTERM);
+    plane
+        .until("the new replica names them", TIMEOUT, |all| all.iter().filter(is_scheduler).all(names_flag))
         .await;
 }
 

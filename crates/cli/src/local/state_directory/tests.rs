@@ -56,6 +56,18 @@ fn the_directory_of_another_name_is_rejected() {
 }
 
 #[test]
+fn a_saved_retention_in_minutes_keeps_its_length() {
+    let parent = TempDir::new().unwrap();
+    let paths = made(&parent, "first");
+    let mut fields: serde_json::Value = serde_json::from_slice(&fs::read(paths.manifest()).unwrap()).unwrap();
+    fields["settings"]["values"]["backup"]["retention"] = "600m".into();
+    base_fs::write_private(&paths.manifest(), fields.to_string().as_bytes()).unwrap();
+
+    let manifest = read_manifest(&paths, &name("first")).unwrap();
+    assert_eq!(manifest.settings.config().backup.retention.0.as_secs(), 36_000);
+}
+
+#[test]
 fn other_formats_and_damaged_manifests_are_rejected() {
     let parent = TempDir::new().unwrap();
     let paths = made(&parent, "first");

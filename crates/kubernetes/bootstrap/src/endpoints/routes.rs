@@ -113,7 +113,7 @@ mod tests {
         net::tls::install_provider();
         let (own, other) = (authority(), authority());
         let bundle = tempfile::NamedTempFile::new().unwrap();
-        base_fs::write_private(&bundle, own.pem().as_bytes()).unwrap();
+        base_fs::write_private(bundle.path(), own.pem().as_bytes()).unwrap();
 
         let valid = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
         let other_name = CertificateParams::new(["api.example.com".to_owned()]).unwrap();

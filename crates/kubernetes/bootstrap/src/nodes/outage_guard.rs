@@ -4,6 +4,7 @@
 //! so the Lease still shows the last real heartbeat.
 
 mod address;
+mod evidence;
 mod planner;
 mod taint;
 
@@ -151,7 +152,7 @@ impl Guard<'_> {
         let mut listed = if was_guarding { Ok(()) } else { self.refresh_nodes(client).await };
 
         self.planner.observe_ready(&self.ready);
-        self.probe_address().await;
+        self.probe_address(client).await?;
 
         let (outage, renewals) = self.planner.plan(&self.ready, self.support.settings.nodes.outage_guard.0);
         let nodes = outage.map_or(0, |it| it.guarded);
@@ -185,18 +186,22 @@ impl Guard<'_> {
 
     /// If a probe is due, tells the planner whether all addresses that the nodes use accept a new
     /// connection. Without recorded addresses, the join address is probed.
-    async fn probe_address(&mut self) {
+    async fn probe_address(&mut self, client: &Client) -> Result<(), RequestError> {
         if !self.planner.needs_probe(self.probed.map_or(Duration::MAX, |at| at.elapsed())) {
-            return;
+            return Ok(());
         }
 
         let mut addresses = self.shared.node_addresses.borrow().clone();
         if addresses.is_empty() {
             // Without any address, nothing could show a fault on our side.
             if !self.support.join.is_configured() {
-                return;
+                return Ok(());
             }
             addresses.extend(self.support.join.address().ok().flatten());
+        }
+
+        if !self.planner.has_address_worked() && evidence::have_worked(client, &addresses).await? {
+            self.planner.observe_probe(true);
         }
 
         // A load balancer that has lost its address counts as a failure.
@@ -209,7 +214,16 @@ impl Guard<'_> {
             self.probed = Some(Instant::now());
             tracing::debug!(?addresses, succeeded, "probed the API's addresses for nodes");
         }
+
+        // A tenant's policy may deny the record, which only the next process needs.
+        if succeeded
+            && !self.planner.has_address_worked()
+            && let Err(error) = evidence::record(client, &addresses).await
+        {
+            tracing::debug!("{error}");
+        }
         self.planner.observe_probe(succeeded);
+        Ok(())
     }
 
     /// Adds and removes the planned taints, and only logs failures. The taint is only a preference,

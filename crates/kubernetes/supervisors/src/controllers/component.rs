@@ -203,9 +203,7 @@ impl Controller {
         let configuration = scheduler::configuration(&command.arguments, &paths.configuration(KUBECONFIG))?;
         self.delays_caches.set(configuration.delays_caches());
 
-        if configuration.delays_caches()
-            && self.leadership.has_seen_another_leader()
-            && !self.has_prepared.get()
+        if configuration.delays_caches() && self.leadership.may_count_as_standby() && !self.has_prepared.get()
         {
             let trial = configuration.for_preflight(&format!("preflight-{:x}", rand::random::<u64>()));
             let file =

@@ -119,11 +119,12 @@ impl Leadership {
 
     /// Returns whether another replica has led, and the child is not known to have taken over.
     pub(crate) fn is_standby(&self) -> bool {
-        self.has_seen_another_leader() && self.registry.signals().leader != Some(true)
+        self.has_seen_another_leader.get() && self.registry.signals().leader != Some(true)
     }
 
-    pub(crate) fn has_seen_another_leader(&self) -> bool {
-        self.has_seen_another_leader.get()
+    /// Returns whether the next child will count as a standby. Without a hostname, even the leader does.
+    pub(crate) fn may_count_as_standby(&self) -> bool {
+        self.has_seen_another_leader.get() || self.hostname.is_none()
     }
 
     /// Returns whether the current child runs and leads, and the restore detector has seen a

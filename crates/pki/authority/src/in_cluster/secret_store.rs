@@ -157,10 +157,7 @@ impl SecretStore {
 
     /// Fails if trust bundles exist without any Secret. That means the Secrets were deleted, since
     /// an uninstall removes the bundles and keeps the Secrets.
-    pub(super) async fn reject_lost_keys(
-        &self,
-        secrets: &BTreeMap<KeySetId, Secret>,
-    ) -> Result<(), SecretStoreError> {
+    async fn reject_lost_keys(&self, secrets: &BTreeMap<KeySetId, Secret>) -> Result<(), SecretStoreError> {
         if !secrets.is_empty() {
             return Ok(());
         }

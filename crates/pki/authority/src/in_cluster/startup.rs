@@ -1,8 +1,6 @@
 //! The conditions that a replica waits for at startup: keys, authentication and API server
 //! addresses.
 
-use std::collections::BTreeMap;
-
 use base_names::objects::{BACKUP_CHECK_PASSED_KEY, BACKUP_CHECK_PROBLEM_KEY};
 use base_wait::{CheckResult, Condition, Progress};
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
@@ -77,19 +75,17 @@ impl KeysOpened {
         self.store.open_or_create(now).await
     }
 
-    /// Fails while there are no keys and etcd-backup has not allowed an empty control plane. Reports the
+    /// Fails while the control plane is new and etcd-backup has not allowed it to start empty. Reports the
     /// problem that etcd-backup has found.
     async fn await_backup_check(&self) -> Result<(), SecretStoreError> {
         let Some(name) = &self.backup_check else { return Ok(()) };
         let found = find::<ConfigMap>(&self.store.api, name).await?;
         let result = found.and_then(|found| found.data).unwrap_or_default();
 
-        // Any key Secret shows that the control plane is not new, or that another replica has gone ahead.
-        if result.contains_key(BACKUP_CHECK_PASSED_KEY) || !self.store.read().await?.is_empty() {
+        if result.contains_key(BACKUP_CHECK_PASSED_KEY) || self.has_run_before().await? {
             self.registry.problem("backupCheck", None);
             return Ok(());
         }
-        self.store.reject_lost_keys(&BTreeMap::new()).await?;
 
         let problem = result.get(BACKUP_CHECK_PROBLEM_KEY).and_then(|text| serde_json::from_str(text).ok());
         let reason = match &problem {
@@ -98,6 +94,14 @@ impl KeysOpened {
         };
         self.registry.problem("backupCheck", problem);
         Err(SecretStoreError::Awaited(reason))
+    }
+
+    /// Whether the control plane has published its CAs or has had data. Key Secrets alone show neither,
+    /// because another tool may have restored them.
+    async fn has_run_before(&self) -> Result<bool, SecretStoreError> {
+        let SecretStore { api, objects, .. } = &self.store;
+        Ok(find::<ConfigMap>(api, &objects.trust()).await?.is_some()
+            || find::<ConfigMap>(api, &objects.cluster_record()).await?.is_some())
     }
 
     /// Turns `error` into the reason of the wait. An error that needs an operator is logged once.

@@ -112,7 +112,7 @@ impl FromStr for Period {
 
     fn from_str(text: &str) -> Result<Self, InvalidScalar> {
         Self::parse(text)
-            .ok_or(InvalidScalar("a duration with a unit, in whole seconds, such as 90s, 1h30m or 7d"))
+            .ok_or(InvalidScalar("a duration with a unit (s, m, h or d), such as 90s, 1h30m or 7d"))
     }
 }
 

@@ -6,8 +6,9 @@ use futures_util::future::join_all;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use test_harness::{LocalPlane, SMALLEST, client, eventually, with_slow_polling};
+use test_harness::{Instance, LocalPlane, SMALLEST, client, eventually, send_signal, with_slow_polling};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, timeout};
@@ -84,6 +85,22 @@ async fn one_open_connection_does_not_end_the_guard_while_the_address_is_broken(
     let plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, &[&address]].concat()).await;
     let admin = &client(&plane.kubeconfig()).await;
     let ((zone, _survivor), ()) = tokio::join!(start_nodes(admin), forward_once(load_balancer, plane.port()));
+
+    // As in an upgrade that breaks the load balancer, a new process never sees the address work.
+    let record = "/metadata/annotations/pilothouse.io~1reached-addresses";
+    until_field(
+        admin,
+        "/api/v1/namespaces/kube-node-lease",
+        record,
+        format!("{ADDRESS}:{LOAD_BALANCER_PORT}"),
+    )
+    .await;
+    let before = plane.instance("cluster-bootstrap-0").await;
+    send_signal(before.supervisor_pid.unwrap(), Signal::SIGTERM);
+    let is_new =
+        |it: &Instance| it.name == before.name && it.supervisor_pid != before.supervisor_pid && it.ready;
+    plane.until("cluster-bootstrap is replaced", TIMEOUT, |all| all.iter().any(is_new)).await;
+
     drop(zone);
     // Without the guard, the Nodes would be unready by then.
     with_slow_polling(eventually("the zone has been guarded for a minute", 2 * TIMEOUT, async || {

@@ -200,10 +200,13 @@ impl Planner {
     /// probe.
     pub(super) fn needs_probe(&self, since_probe: Duration) -> bool {
         // While the nodes work, probes find out whether the address can be reached from here at all.
-        let has_never_worked = !matches!(self.address, Address::Works | Address::Fails);
         let can_have_outage = self.has_heartbeats() && self.nodes.len() >= MIN_NODES;
         let is_due = since_probe >= PROBE_RETRY_INTERVAL || self.address != Address::HiddenFromHere;
-        self.is_outage || (has_never_worked && can_have_outage && is_due)
+        self.is_outage || (!self.has_address_worked() && can_have_outage && is_due)
+    }
+
+    pub(super) fn has_address_worked(&self) -> bool {
+        matches!(self.address, Address::Works | Address::Fails)
     }
 
     /// Takes the result of a new connection to the API's address.
