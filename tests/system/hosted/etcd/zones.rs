@@ -50,7 +50,7 @@ async fn lose_a_zone(setting: &str) {
             verdict.find(Reason::EtcdVolumeLost, &message).map(|it| it.remedy.clone()).ok_or(verdict)
         })
         .await;
-        assert!(remedy.contains("add a node in the zone") && remedy.contains("delete pvc/"), "{remedy}");
+        assert!(remedy.contains("add a node in its zone") && remedy.contains("delete pvc/"), "{remedy}");
 
         // A fixed sleep, because the test checks that nothing happens.
         tokio::time::sleep(QUIET_PERIOD).await;

@@ -17,7 +17,8 @@ const TWO_SCHEDULERS: &str = "--set=etcd.replicas=1,apiServer.replicas=1,control
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failover_gives_no_device_to_a_second_claim() {
-    let plane = LocalPlane::ready(&[TWO_SCHEDULERS]).await;
+    // A frozen scheduler must not be replaced.
+    let plane = LocalPlane::ready(&[TWO_SCHEDULERS, "--set=scheduler.supervision.livenessTimeout=10m"]).await;
     let client = client(&plane.kubeconfig()).await;
     create_node_with_one_device(&client).await;
     request_device(&client, "z").await;
@@ -27,7 +28,7 @@ async fn a_failover_gives_no_device_to_a_second_claim() {
 
     // The standby misses that the device passes from `z` to `a`. Its next list tells it in the reverse order.
     let (_, standby) = schedulers(&plane).await;
-    let frozen = (Frozen::supervisor_of(&standby), Frozen::of(&standby));
+    let frozen = Frozen::of(&standby);
     restart_api_server(&plane).await;
     let now = DeleteParams::default().grace_period(0);
     Api::<Pod>::default_namespaced(client.clone()).delete("z", &now).await.unwrap();
@@ -41,7 +42,7 @@ async fn a_failover_gives_no_device_to_a_second_claim() {
     let (leader, _) = schedulers(&plane).await;
     assert_ne!(leader.name, standby.name);
     // A leader that was terminated could win its Lease back.
-    let _stopped = (Frozen::supervisor_of(&leader), Frozen::of(&leader));
+    let _stopped = Frozen::of(&leader);
     let leads = |it: &Instance| it.pid == standby.pid && it.leader == Some(true);
     plane.until("the standby leads", TIMEOUT, |all| all.iter().any(leads)).await;
 

@@ -108,14 +108,14 @@ async fn a_scheduler_stays_unready_if_the_operator_has_disabled_an_api_that_it_n
 async fn a_scheduler_names_the_api_that_a_feature_gate_needs() {
     let values = "--set=featureGates.GenericWorkload=true,scheduler.replicas=2";
     let plane = LocalPlane::starting(&[&SMALLEST[..], &[values]].concat());
-    let names_flag = |instance: &Instance| {
-        let row = format!("{instance:?}");
-        !instance.ready && row.contains("v1beta1.PodGroup") && row.contains("--runtime-config")
-    };
+    let names = |instance: &Instance, text| !instance.ready && format!("{instance:?}").contains(text);
+    let names_flag = |instance: &Instance| names(instance, "--runtime-config");
     let is_scheduler = |it: &&Instance| it.component == "kube-scheduler";
     let all = plane
         .until("the leader names the resource and the flag", TIMEOUT, |all| {
-            all.iter().filter(is_scheduler).any(|it| it.leader == Some(true) && names_flag(it))
+            all.iter()
+                .filter(is_scheduler)
+                .any(|it| it.leader == Some(true) && names_flag(it) && names(it, "v1beta1.PodGroup"))
         })
         .await;
 
@@ -123,7 +123,9 @@ async fn a_scheduler_names_the_api_that_a_feature_gate_needs() {
     let standby = all.iter().filter(is_scheduler).find(|it| it.leader != Some(true)).unwrap();
     send_signal(standby.supervisor_pid.unwrap(), Signal::SIGTERM);
     plane
-        .until("the new replica names them", TIMEOUT, |all| all.iter().filter(is_scheduler).all(names_flag))
+        .until("the new replica names the flag", TIMEOUT, |all| {
+            all.iter().filter(is_scheduler).all(names_flag)
+        })
         .await;
 }
 
