@@ -16,13 +16,15 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 105
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
+      # A job that times out is cancelled and saves no cache, so this step times out first.
       - name: Run the checks
+        timeout-minutes: 90
         run: sudo --preserve-env env "PATH=$PATH" bash .ci/run
       - uses: ./.github/actions/save-cache
         if: ${{ !cancelled() && env.CACHE_KEY }}

@@ -26,14 +26,17 @@ apiServer:
     ## Required: the networks of your nodes and users. All others are blocked.
     # loadBalancerSourceRanges: [10.0.0.0/8]
     # annotations:
-      ## EKS with the AWS Load Balancer Controller. A public scheme is "internet-facing".
+      ## EKS with the AWS Load Balancer Controller 2.6 or later. A public scheme is "internet-facing".
       # service.beta.kubernetes.io/aws-load-balancer-type: external
-      # service.beta.kubernetes.io/aws-load-balancer-nlb-target-type: ip
       # service.beta.kubernetes.io/aws-load-balancer-scheme: internal
+      # service.beta.kubernetes.io/aws-load-balancer-nlb-target-type: instance
+      # service.beta.kubernetes.io/aws-load-balancer-attributes: load_balancing.cross_zone.enabled=true
+      # service.beta.kubernetes.io/aws-load-balancer-target-group-attributes: preserve_client_ip.enabled=false
       ## GKE. Without this annotation, the address is public.
       # networking.gke.io/load-balancer-type: Internal
-      ## AKS. Without this annotation, the address is public.
+      ## AKS. Without the first annotation, the address is public.
       # service.beta.kubernetes.io/azure-load-balancer-internal: "true"
+      # service.beta.kubernetes.io/azure-deny-all-except-load-balancer-source-ranges: "true"
   ## Your DNS name for the load balancer. You can create its record after the install.
   # externalAddresses: [api.example.com]
 

@@ -69,9 +69,9 @@ images:
   # -- Names of image pull Secrets.
   pullSecrets: []
   # -- Method that adds the Pilothouse supervisor binary to Pods that run upstream images.
-  # `InitContainer` copies the binary into a volume and works on any node. `ImageVolume` mounts the
-  # supervisor image read-only and starts faster. It requires Kubernetes 1.35 in the management
-  # cluster, and containerd 2.1 or CRI-O 1.33. etcd's Pods always use the init container.
+  # `InitContainer` copies the binary into an emptyDir. `ImageVolume` mounts the supervisor image
+  # read-only, starts faster, and also works if the kubelet's directory is mounted with `noexec`. It
+  # requires Kubernetes 1.35 in the management cluster, and containerd 2.1 or CRI-O 1.33.
   supervisorDelivery: InitContainer
 
 # Network settings of the hosted cluster.

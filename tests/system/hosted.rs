@@ -28,6 +28,7 @@ mod management_load;
 mod monitoring;
 mod network_policies;
 pub(crate) mod node_failure;
+mod noexec;
 mod older_nodes;
 mod oldest_cluster;
 mod platform;

@@ -21,11 +21,16 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
   {{- merge (.values.pod | default dict | deepCopy) (deepCopy .root.Values.pods) $common | toYaml }}
 {{- end }}
 
-{{/* "true" if an init container installs the supervisor, or nothing. etcd always needs that container, which
-     also copies the hosts file (docs/design/management-cluster.md#address-hints). */}}
-{{- define "pilothouse.installsSupervisor" }}
-  {{- $isChosen := eq .root.Values.images.supervisorDelivery "InitContainer" }}
-  {{- if and (not .service) (or $isChosen (eq .name "etcd")) }}true{{ end }}
+{{/* The name of the emptyDir that the init container `install` fills, or nothing if the Pod has none. With
+     ImageVolume, nothing runs from it, because the kubelet's directory may be mounted with noexec. etcd then
+     still needs its copy of the hosts file (docs/design/management-cluster.md#address-hints). */}}
+{{- define "pilothouse.installVolume" }}
+  {{- $copiesSupervisor := and (not .service) (eq .root.Values.images.supervisorDelivery "InitContainer") }}
+  {{- if $copiesSupervisor -}}
+    supervisor
+  {{- else if and (eq .name "etcd") (include "pilothouse.etcdHasHostsFile" .root) -}}
+    hosts
+  {{- end }}
 {{- end }}
 
 {{/* Metadata of a Pod template. */}}
@@ -39,9 +44,9 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
   {{- $pod := include "pilothouse.podValues" . | fromYaml }}
   {{- /* cluster-autoscaler keeps a node that has an emptyDir on disk, unless the Pod lists that volume. */}}
   {{- $given := $pod.annotations | default dict }}
-  {{- if include "pilothouse.installsSupervisor" . }}
+  {{- with $volume := include "pilothouse.installVolume" . }}
     {{- $key := "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" }}
-    {{- $_ := set $metadata.annotations $key (list "supervisor" (get $given $key) | compact | join ",") }}
+    {{- $_ := set $metadata.annotations $key (list $volume (get $given $key) | compact | join ",") }}
   {{- end }}
   {{- /* The volume `runtime` holds private keys. Velero's file system backup copies emptyDirs, also those in
          memory. It skips Secret volumes and projected volumes. */}}
@@ -222,10 +227,10 @@ tolerations:
      binary, followed by the user's init containers. */}}
 {{- define "pilothouse.initContainers" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
-{{- $installsSupervisor := include "pilothouse.installsSupervisor" . -}}
-{{- if or $installsSupervisor $pod.initContainers .initContainers -}}
+{{- $installVolume := include "pilothouse.installVolume" . -}}
+{{- if or $installVolume $pod.initContainers .initContainers -}}
 initContainers:
-  {{- if $installsSupervisor }}
+  {{- if $installVolume }}
   {{- $image := dict "root" .root "image" .values.supervisorImage "name" .binary }}
   - name: install
     image: {{ include "pilothouse.pilothouseImage" $image | quote }}
@@ -246,7 +251,7 @@ initContainers:
     {{- include "pilothouse.containerSecurity" "" | nindent 4 }}
     terminationMessagePolicy: FallbackToLogsOnError
     volumeMounts:
-      - {name: supervisor, mountPath: /pilothouse}
+      - {name: {{ $installVolume }}, mountPath: /pilothouse}
   {{- end }}
   {{- with concat ($pod.initContainers | default list) (.initContainers | default list) }}
   {{- toYaml . | nindent 2 }}
@@ -347,17 +352,18 @@ readinessProbe:
 {{/* The volumes for those mounts. */}}
 {{- define "pilothouse.volumes" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
-{{- if not .service }}
-- name: supervisor
-  {{- if include "pilothouse.installsSupervisor" . }}
+{{- $installVolume := include "pilothouse.installVolume" . }}
+{{- with $installVolume }}
+- name: {{ . }}
   {{- /* The kubelet evicts a Pod above this limit, so it must also fit an unoptimized build. */}}
   emptyDir: {sizeLimit: 256Mi}
-  {{- else }}
+{{- end }}
+{{- if and (not .service) (ne $installVolume "supervisor") }}
+- name: supervisor
   {{- $image := dict "root" .root "image" .values.supervisorImage "name" .binary }}
   image:
     reference: {{ include "pilothouse.pilothouseImage" $image | quote }}
     pullPolicy: {{ .root.Values.images.pullPolicy }}
-  {{- end }}
 {{- end }}
 {{- if ne .name "certificate-authority" }}
 {{- /* Keys and certificates stay in memory and survive container restarts. */}}

@@ -18,3 +18,19 @@ tests:
     set: {apiServer.pod.runtimeClassName: kata}
     asserts:
       - contains: *mount
+  - it: runs nothing from an emptyDir with an image volume
+    set: {images.supervisorDelivery: ImageVolume}
+    asserts:
+      - exists: &image
+          path: spec.template.spec.volumes[?(@.name=="supervisor")].image
+      - contains:
+          path: spec.template.spec.containers[0].volumeMounts
+          content: {name: hosts, mountPath: /etc/hosts, subPath: hosts}
+      - equal:
+          path: spec.template.spec.initContainers[0].volumeMounts
+          value: [{name: hosts, mountPath: /pilothouse}]
+  - it: has no init container with a class and an image volume
+    set: {images.supervisorDelivery: ImageVolume, etcd.pod.runtimeClassName: kata}
+    asserts:
+      - exists: *image
+      - notExists: {path: spec.template.spec.initContainers}

@@ -57,7 +57,7 @@
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
             - {name: data, mountPath: /var/lib/etcd}
             {{- if include "pilothouse.etcdHasHostsFile" . }}
-            - {name: supervisor, mountPath: /etc/hosts, subPath: hosts}
+            - {name: {{ include "pilothouse.installVolume" $component }}, mountPath: /etc/hosts, subPath: hosts}
             {{- end }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
