@@ -60,6 +60,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("local::health::list_burst::", Alone),
     ("local::health::real_size::", Alone),
     ("local::lifecycle::hibernation::twenty_frozen", Alone),
+    ("local::workers::join::burst::", Alone),
     ("local::workers::join::large_objects::", Alone),
     // These call `TestNodes::shared`.
     ("hosted::backup::restore::the_backup_commands", SharedCluster(1)),

@@ -4,17 +4,21 @@
 //! grows with the number of changed keys, not with their values.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use pki_age::Identity;
 use sha2::{Digest as _, Sha256};
+use tokio::sync::Semaphore;
 
-use crate::store::{Change, Plan, Point, Revision, Segment, Store, StoreError};
+use crate::store::{Change, Plan, Point, Revision, Segment, SegmentName, Store, StoreError};
 
 /// Segments that are downloaded at once. The newest part of a log has many small ones, and each
-/// costs a round trip. Full segments take about 2 MiB of memory each.
+/// costs a round trip.
 const PREFETCH: usize = 16;
+/// The stored size of those segments together. A larger segment is downloaded alone.
+const PREFETCH_BYTES: u32 = 8 << 20;
 
 /// The changes that turn the base of a plan into its target. Each key appears once.
 pub struct Fold {
@@ -73,17 +77,27 @@ impl Fold {
 impl Store {
     /// Streams the changes of `plan`. `identity` is the data identity from a key bundle.
     pub fn fold(&self, plan: &Plan, identity: &Identity) -> Fold {
-        let store = self.clone();
-        let timeline = plan.timeline.id.clone();
-        let identity = identity.clone();
-        let read = move |segment: Segment| {
-            let store = store.clone();
-            let timeline = timeline.clone();
-            let identity = identity.clone();
-            async move { store.read_segment(&timeline, segment.name, &identity).await }
+        let memory = Arc::new(Semaphore::new(PREFETCH_BYTES as usize));
+        let reserve = move |segment: Segment| {
+            let bytes = segment.size.min(PREFETCH_BYTES.into()) as u32;
+            Arc::clone(&memory).acquire_many_owned(bytes).map(move |reservation| (segment.name, reservation))
         };
 
-        let segments = stream::iter(plan.segments.clone().into_iter().rev()).map(read).buffered(PREFETCH);
+        let (store, timeline) = (self.clone(), plan.timeline.id.clone());
+        let download = move |(name, reservation): (SegmentName, _)| {
+            let (store, timeline) = (store.clone(), timeline.clone());
+            async move { Ok((name, store.read(&timeline, &name.path()).await?, reservation)) }
+        };
+
+        // A segment is decompressed only when it is due, because its stored size says little about its content.
+        let (store, timeline, identity) = (self.clone(), plan.timeline.id.clone(), identity.clone());
+        let open = move |downloaded: Result<(SegmentName, Vec<u8>, _), StoreError>| {
+            let (name, stored, _reservation) = downloaded?;
+            store.open_segment(&timeline, name, &stored, &identity)
+        };
+
+        let newest_first = stream::iter(plan.segments.clone().into_iter().rev());
+        let segments = newest_first.then(reserve).map(download).buffered(PREFETCH).map(open);
         Fold { segments: segments.boxed(), plan: plan.clone(), expected: None, seen: HashSet::new() }
     }
 }

@@ -256,8 +256,18 @@ impl Store {
         name: SegmentName,
         identity: &Identity,
     ) -> Result<Vec<Revision>, StoreError> {
+        self.open_segment(timeline, name, &self.read(timeline, &name.path()).await?, identity)
+    }
+
+    /// Authenticates, decrypts and parses the `stored` bytes of a segment.
+    pub(super) fn open_segment(
+        &self,
+        timeline: &str,
+        name: SegmentName,
+        stored: &[u8],
+        identity: &Identity,
+    ) -> Result<Vec<Revision>, StoreError> {
         let path = name.path();
-        let stored = self.read(timeline, &path).await?;
         let object = self.object(timeline, &path);
 
         let (content, tag) = stored.split_at(stored.len().saturating_sub(TAG_LENGTH));
@@ -371,8 +381,12 @@ impl Store {
     }
 
     pub(crate) async fn read(&self, timeline: &str, path: &str) -> Result<Vec<u8>, StoreError> {
-        let chunks: Vec<_> = self.get(timeline, path).await?.try_collect().await?;
-        Ok(chunks.concat())
+        let mut chunks = self.get(timeline, path).await?;
+        let mut content = Vec::new();
+        while let Some(chunk) = chunks.try_next().await? {
+            content.extend_from_slice(&chunk);
+        }
+        Ok(content)
     }
 
     /// The URL of an object, for messages.

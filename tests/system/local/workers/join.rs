@@ -1,6 +1,7 @@
 //! Nodes join with the real kubeadm, get their certificates and add-ons, and survive a CA rotation.
 
 mod add_ons;
+mod burst;
 mod large_objects;
 mod machine;
 mod objects;

@@ -8,6 +8,7 @@ use base_names::labels::NODE_AUTHORITY;
 use base_telemetry::quoted;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::{StreamExt as _, stream};
 use kube::Client;
 use kube::api::{ListParams, WatchParams};
 use net::failure::Failure;
@@ -19,7 +20,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::node::{self, NODES, Node, list_names, names};
-use super::pending::{Claims, Pending, Sample};
+use super::pending::{Claims, NodeIndex, Pending, Sample};
 use super::recorder::Recorder;
 use super::serving_policy::{Objection, Policy, Request};
 use super::signing_request::InvalidRequest;
@@ -39,6 +40,11 @@ const MAX_PAUSE: Duration = Duration::from_secs(60);
 const PASS_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many Nodes get an Event about their version.
 const MAX_NODE_EVENTS: usize = 100;
+/// How many requests get an Event about their rejection in one pass.
+const MAX_REQUEST_EVENTS: usize = 256;
+const CONCURRENT_APPROVALS: usize = 8;
+/// For how long a pass starts approvals. The remaining requests are then checked against newer Nodes.
+const APPROVAL_TIME: Duration = Duration::from_secs(30);
 
 /// Why a pass has no current view of the nodes.
 #[derive(Debug, thiserror::Error)]
@@ -223,23 +229,33 @@ impl<'a> NodeMonitor<'a> {
         nodes: &[Node],
         events: &mut Vec<Warning>,
     ) -> Vec<Failure> {
+        let index = NodeIndex::new(nodes);
+        let mut allowed = Vec::new();
         let mut problems = Vec::new();
         for Pending { object, request } in pending {
             let checked = match request {
-                Ok(request) => self.check(request, nodes),
+                Ok(request) => self.check(request, &index.concerned_by(request)),
                 Err(invalid) => Err(NotApproved::Invalid(*invalid)),
             };
+            let Err(objection) = checked else {
+                allowed.push(object);
+                continue;
+            };
 
-            if let Err(objection) = checked {
-                let name = quoted(&format!("{:.63}", object.text("/metadata/name")));
-                let reason = one_line(&objection.to_string());
-                let message = format!("CertificateSigningRequest {name} is not approved: {reason}");
-                problems.push(Failure::new(message));
+            let name = quoted(&format!("{:.63}", object.text("/metadata/name")));
+            let reason = one_line(&objection.to_string());
+            problems
+                .push(Failure::new(format!("CertificateSigningRequest {name} is not approved: {reason}")));
+            if problems.len() <= MAX_REQUEST_EVENTS {
                 events.push(not_approved(object, &reason));
-            } else if let Err(error) = approve(client, object).await {
-                problems.push(Failure::of(&error));
             }
         }
+
+        // Each approval changes a request, which starts the next pass at once.
+        let in_time = stream::iter(allowed).take_until(sleep(APPROVAL_TIME));
+        let approvals = in_time.map(|object| approve(client, object)).buffer_unordered(CONCURRENT_APPROVALS);
+        let errors: Vec<_> = approvals.filter_map(|result| std::future::ready(result.err())).collect().await;
+        problems.extend(errors.iter().map(|error| Failure::of(error)));
         problems
     }
 
@@ -281,7 +297,7 @@ impl<'a> NodeMonitor<'a> {
     }
 
     /// Checks a request against the policy for serving certificates.
-    fn check(&self, request: &Request, nodes: &[Node]) -> Result<(), NotApproved> {
+    fn check(&self, request: &Request, nodes: &[&Node]) -> Result<(), NotApproved> {
         let NodeSupport { network, settings, join, tunnel, reserved_names, .. } = self.support;
         let (Some(join), Some(tunnel)) = (join.hosts(), tunnel.hosts()) else {
             return Err(NotApproved::AddressesUnknown);
@@ -438,6 +454,6 @@ async fn list(
     fields: Projection,
     each: &mut dyn FnMut(Projected),
 ) -> Result<String, RequestError> {
-    let query = Query::new(REQUESTS, ListParams::default().fields(signer), fields);
+    let query = Query::new(REQUESTS, ListParams::default().fields(signer).limit(node::PAGE_SIZE), fields);
     query.all(client, each).await.map_err(|error| failed("list the CertificateSigningRequests", error))
 }

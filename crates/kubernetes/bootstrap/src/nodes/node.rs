@@ -17,6 +17,8 @@ pub(crate) const NODES: &str = "/api/v1/nodes";
 pub(crate) const GUARD_TAINT: &str = "pilothouse.io/unresponsive";
 /// The most Nodes that are read. This is twice as many as Kubernetes supports.
 pub(crate) const MAX_NODES: usize = 10_000;
+/// The page size of kubectl. A page is parsed while it arrives, so its size costs no memory here.
+pub(super) const PAGE_SIZE: u32 = 500;
 /// Memory for the selected fields of one Node. It holds 1,000 addresses.
 const MAX_NODE_BYTES: usize = 1024 * 1024;
 /// A DNS name, a colon and a port.
@@ -71,7 +73,7 @@ pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> R
     ];
     let annotations = json!({ "metadata": { "annotations": { NODE_AUTHORITY: "", NODE_API_ADDRESS: "" } } });
     let fields = Projection::new(&paths, MAX_NODE_BYTES).with_fields_of(&annotations);
-    let query = Query::new(NODES, ListParams::default(), fields);
+    let query = Query::new(NODES, ListParams::default().limit(PAGE_SIZE), fields);
 
     let mut count = 0;
     let mut add = |object| {

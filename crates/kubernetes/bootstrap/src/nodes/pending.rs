@@ -15,8 +15,11 @@ use super::serving_policy::{Request, normalized};
 use super::signing_request::{InvalidRequest, SigningRequest};
 use crate::bounded::{Projected, Projection};
 
-/// A pass checks the newest requests of this many users, chosen at random.
-const MAX_USERS: usize = 64;
+/// A pass checks the newest requests of users that are chosen at random, until they take this much memory. That
+/// is about 2,000 requests of kubelets. Each pass lists all Nodes, so a burst of nodes must need few of them.
+const MAX_SAMPLE_BYTES: usize = 8 << 20;
+/// The memory of a request's maps and lists, without its text.
+const REQUEST_OVERHEAD_BYTES: usize = 3 * 1024;
 const MAX_PER_USER: usize = 4;
 /// Memory for the selected fields of one request. It is enough for 750 addresses, which the largest
 /// AWS instances have.
@@ -30,6 +33,8 @@ pub(super) struct Sample {
     order: RandomState,
     /// The newest requests of the users with the lowest hashes.
     by_user: BTreeMap<u64, Vec<Projected>>,
+    /// The estimated memory of `by_user`.
+    bytes: usize,
     /// The number of all pending requests.
     pub(super) count: usize,
 }
@@ -70,15 +75,20 @@ impl Sample {
             return;
         }
         self.count += 1;
+        self.bytes += memory_of(&request);
 
         let requests = self.by_user.entry(self.order.hash_one(request.text("/spec/username"))).or_default();
         requests.push(request);
         requests
             .sort_by_key(|it| std::cmp::Reverse(it.text("/metadata/resourceVersion").parse::<u64>().ok()));
-        requests.truncate(MAX_PER_USER);
+        if requests.len() > MAX_PER_USER {
+            self.bytes -= requests.pop().as_ref().map_or(0, memory_of);
+        }
 
-        if self.by_user.len() > MAX_USERS {
-            self.by_user.pop_last();
+        while self.bytes > MAX_SAMPLE_BYTES
+            && let Some((_, dropped)) = self.by_user.pop_last()
+        {
+            self.bytes -= dropped.iter().map(memory_of).sum::<usize>();
         }
     }
 
@@ -97,6 +107,11 @@ impl Sample {
         }
         pending
     }
+}
+
+fn memory_of(request: &Projected) -> usize {
+    let entries = request.items("/spec/groups").len() + request.items("/spec/usages").len();
+    REQUEST_OVERHEAD_BYTES + entries * 2 * size_of::<serde_json::Value>() + request.value.to_string().len()
 }
 
 fn parse_request(object: &Projected) -> Result<Request, InvalidRequest> {
@@ -151,6 +166,29 @@ impl Claims {
     }
 }
 
+/// The Nodes by their names and addresses, so that a request is compared with only a few of them.
+pub(super) struct NodeIndex<'a>(BTreeMap<String, Vec<&'a Node>>);
+
+impl<'a> NodeIndex<'a> {
+    pub(super) fn new(nodes: &'a [Node]) -> Self {
+        let mut index = BTreeMap::<_, Vec<_>>::new();
+        for node in nodes {
+            for name in node.addresses.iter().chain([&node.name]) {
+                index.entry(normalized(name)).or_default().push(node);
+            }
+        }
+        Self(index)
+    }
+
+    /// Returns the requester's Node, and the Nodes that have one of the requested names.
+    pub(super) fn concerned_by(&self, request: &Request) -> Vec<&'a Node> {
+        let requester = request.user.strip_prefix(NODE_USER_PREFIX).unwrap_or_default().to_owned();
+        let names = request.content.names.iter().map(ToString::to_string).chain([requester]);
+        let nodes = names.filter_map(|name| self.0.get(&normalized(&name))).flatten();
+        nodes.map(|node| (&node.name, *node)).collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+}
+
 impl Claim {
     fn is_made_by(&self, user: &str, pending: &[Pending]) -> bool {
         self.requests
@@ -180,8 +218,9 @@ mod tests {
     }
 
     #[test]
-    fn each_pass_takes_other_users() {
-        assert_eq!(sample(0..1000).len(), MAX_USERS);
-        assert_ne!(sample(0..1000), sample(0..1000));
+    fn a_pass_takes_a_thousand_nodes_and_of_more_users_a_random_part() {
+        assert_eq!(sample(0..1000).len(), 1000);
+        assert!(sample(0..5000).len() <= MAX_SAMPLE_BYTES / REQUEST_OVERHEAD_BYTES);
+        assert_ne!(sample(0..5000), sample(0..5000));
     }
 }

@@ -4,6 +4,7 @@
 //! a node must not get a name of the control plane, of a Service or Pod, or of another node. Addresses
 //! in the Pod subnets are allowed, because nodes and Pods share a subnet in many clouds.
 
+use std::borrow::Borrow;
 use std::net::IpAddr;
 
 use base_names::is_dns_label;
@@ -69,8 +70,10 @@ pub(crate) enum Objection {
 }
 
 impl Policy<'_> {
-    /// Returns `Ok` if the request may be approved. `nodes` must be all Nodes of the cluster.
-    pub(crate) fn check(&self, request: &Request, nodes: &[Node]) -> Result<(), Objection> {
+    /// Returns `Ok` if the request may be approved. `nodes` must include the requester, and all Nodes
+    /// that have a requested name.
+    pub(crate) fn check(&self, request: &Request, nodes: &[impl Borrow<Node>]) -> Result<(), Objection> {
+        let nodes: Vec<&Node> = nodes.iter().map(Borrow::borrow).collect();
         let Request { user, groups, usages, content } = request;
         let is_in_group = groups.iter().any(|group| group == NODES_GROUP);
         let name = match user.strip_prefix(NODE_USER_PREFIX) {
@@ -96,7 +99,7 @@ impl Policy<'_> {
                 SubjectAltName::Dns(host) => self.check_host_name(host, &own.name)?,
                 SubjectAltName::Ip(address) => self.check_address(*address)?,
             }
-            check_owner(requested, own, nodes)?;
+            check_owner(requested, own, &nodes)?;
         }
         Ok(())
     }
@@ -187,7 +190,7 @@ fn are_serving_usages(usages: &[String]) -> bool {
 }
 
 /// Checks that the Node `own` lists the requested name, and that no other ready Node has it.
-fn check_owner(requested: &SubjectAltName, own: &Node, nodes: &[Node]) -> Result<(), Objection> {
+fn check_owner(requested: &SubjectAltName, own: &Node, nodes: &[&Node]) -> Result<(), Objection> {
     // The address of a node that is down may have been given to its replacement.
     let mut others = nodes.iter().filter(|node| node.ready && node.name != own.name);
     if let Some(other) = others.find(|node| lists(node, requested) || is_same(&node.name, requested)) {

@@ -130,18 +130,7 @@ impl Machine {
         names: &[&str],
         key: &KeyPair,
     ) -> String {
-        let mut parameters =
-            CertificateParams::new(names.iter().map(|&it| it.to_owned()).collect::<Vec<_>>()).unwrap();
-        parameters.distinguished_name = DistinguishedName::new();
-        parameters.distinguished_name.push(DnType::OrganizationName, "system:nodes");
-        parameters.distinguished_name.push(DnType::CommonName, format!("system:node:{}", self.name));
-        let pem =
-            k8s_openapi::ByteString(parameters.serialize_request(key).unwrap().pem().unwrap().into_bytes());
-
-        let request = json!({
-            "metadata": { "generateName": "csr-" },
-            "spec": { "request": pem, "signerName": format!("kubernetes.io/{signer}"), "usages": ["digital signature", usage] },
-        });
+        let request = signing_request(&self.name, signer, usage, names, key);
         let requests = Api::<CertificateSigningRequest>::all(client.clone());
         requests
             .create(&PostParams::default(), &serde_json::from_value(request).unwrap())
@@ -164,4 +153,25 @@ pub(super) async fn issued(client: &Client, request: &str) -> Vec<u8> {
         status.certificate.clone().map(|it| it.0).ok_or_else(|| format!("{status:?}"))
     })
     .await
+}
+
+/// Returns the `CertificateSigningRequest` that the kubelet of `node` would create.
+pub(super) fn signing_request(
+    node: &str,
+    signer: &str,
+    usage: &str,
+    names: &[&str],
+    key: &KeyPair,
+) -> serde_json::Value {
+    let mut parameters =
+        CertificateParams::new(names.iter().map(|&it| it.to_owned()).collect::<Vec<_>>()).unwrap();
+    parameters.distinguished_name = DistinguishedName::new();
+    parameters.distinguished_name.push(DnType::OrganizationName, "system:nodes");
+    parameters.distinguished_name.push(DnType::CommonName, format!("system:node:{node}"));
+    let pem = k8s_openapi::ByteString(parameters.serialize_request(key).unwrap().pem().unwrap().into_bytes());
+
+    json!({
+        "metadata": { "generateName": "csr-" },
+        "spec": { "request": pem, "signerName": format!("kubernetes.io/{signer}"), "usages": ["digital signature", usage] },
+    })
 }
