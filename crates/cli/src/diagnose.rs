@@ -7,6 +7,7 @@
 mod archive;
 mod hosted;
 mod local;
+mod log_tail;
 mod redact;
 
 pub(crate) use archive::Archive;

@@ -39,6 +39,8 @@ pub struct Observation {
     pub evictions: Vec<Event>,
     /// The last result of etcd-backup. See [`Self::needs_pause_record`].
     pub pause_record: Option<ConfigMap>,
+    /// The flags with which the reader has selected the management cluster, each with a leading space.
+    pub cluster_flags: String,
 }
 
 impl Observation {
@@ -139,6 +141,7 @@ impl Observation {
             namespace: objects.clone().find_map(|it| it.namespace.clone()).unwrap_or_default(),
             name: values_of(labels::INSTANCE).next().cloned().unwrap_or_default(),
             is_custom: !values_of(labels::NAME).any(|name| name == labels::CHART),
+            cluster_flags: self.cluster_flags.clone(),
         }
     }
 

@@ -4,8 +4,8 @@
 //! A process does not know how it was installed, so its own remedies name only values and plain
 //! `pilothouse` commands. This module adds what depends on the installation.
 
-use base_names::Component;
 use base_names::labels::{CHART, INSTANCE, NAME};
+use base_names::{Component, restore};
 use net::health::{Problem, Reason};
 
 /// The commands that act on one control plane. Without flags, they select the default local one.
@@ -28,6 +28,8 @@ pub enum Installation {
         name: String,
         /// Whether the Pods come from a custom chart, whose values are unknown.
         is_custom: bool,
+        /// The flags that select the management cluster, for `pilothouse` and `kubectl`. Each has a leading space.
+        cluster_flags: String,
     },
 }
 
@@ -58,6 +60,8 @@ pub enum Cause {
     NoVolume,
     /// The scheduler, the kubelet or an init container is preparing the Pod.
     Preparing,
+    /// An init container is downloading the backup, or waits until it can.
+    Restoring,
     /// The Pod has its volumes and network, and the kubelet is pulling an image.
     Pulling,
     /// An image cannot be pulled.
@@ -127,6 +131,9 @@ impl Installation {
             ),
             Cause::Preparing | Cause::Pulling | Cause::Kubelet => {
                 format!("read the Pod's Events with `{kubectl} describe pod {name}`")
+            }
+            Cause::Restoring => {
+                format!("read the download's log with `{kubectl} logs {name} -c {}`", restore::CONTAINER)
             }
             Cause::NodeLost => format!(
                 "have the Pod's node repaired or deleted; `{kubectl} get pod {name} -o wide` names it"
@@ -245,17 +252,25 @@ impl Installation {
         }
     }
 
-    /// Appends the flags that select this control plane to the `pilothouse` commands in backticks.
+    /// Appends the flags that select this control plane to the commands in backticks.
     fn with_selecting_flags(&self, remedy: &str) -> String {
         let flags = match self {
             Self::Local { flags } => flags.clone(),
-            Self::Release { namespace, name, .. } => format!(" -n {namespace} --release {name}"),
+            Self::Release { namespace, name, cluster_flags, .. } => {
+                format!(" -n {namespace} --release {name}{cluster_flags}")
+            }
         };
 
         let mut parts: Vec<String> = remedy.split('`').map(str::to_owned).collect();
         for part in &mut parts {
             if is_selecting_command(part) && !part.ends_with(&flags) {
                 part.push_str(&flags);
+            } else if let Self::Release { cluster_flags, .. } = self
+                && part.starts_with(&self.kubectl())
+            {
+                // Without the flags, the command would act on the cluster of the current context.
+                let commands: Vec<_> = part.split(" && ").map(|it| format!("{it}{cluster_flags}")).collect();
+                *part = commands.join(" && ");
             }
         }
         parts.join("`")

@@ -87,7 +87,7 @@ impl RestoreCommand {
             let reason = error_chain(&error);
             tracing::error!(error = reason, "cannot restore the backup; will retry");
             // If this fails too, the log has the reason.
-            let _reported = self.report(&api, &objects, &reason, BTreeMap::new()).await;
+            let _reported = self.report(&api, &objects, Err(&reason), BTreeMap::new()).await;
             tokio::time::sleep(backoff.next_delay()).await;
         }
         Ok(())
@@ -114,11 +114,11 @@ impl RestoreCommand {
         planned.prepare_for(&name, self.backup.as_ref(), &self.accepted).await?;
 
         tracing::info!(state = %planned, "downloading the backup");
-        self.report(api, objects, &format!("downloading {planned}"), BTreeMap::new()).await?;
+        self.report(api, objects, Ok(&format!("downloading {planned}")), BTreeMap::new()).await?;
         planned.download(&self.data_directory).await?;
 
         let status = format!("downloaded {planned}");
-        self.report(api, objects, &status, key_entries(planned)).await?;
+        self.report(api, objects, Ok(&status), key_entries(planned)).await?;
         tracing::info!("staged the backup");
         Ok(())
     }
@@ -136,13 +136,19 @@ impl RestoreCommand {
         &self,
         api: &ManagementApi,
         objects: &ReleaseObjects,
-        status: &str,
+        status: Result<&str, &str>,
         keys: BTreeMap<String, ByteString>,
     ) -> Result<(), AttemptError> {
         let name = objects.restore();
         let found = find::<ConfigMap>(api, &name).await?.ok_or(AttemptError::NoConfigMap(name))?;
 
-        let text = [(restore::REQUEST, self.request.as_str()), (restore::STATUS, status)];
+        let (Ok(message) | Err(message)) = status;
+        let has_failed = status.is_err().to_string();
+        let text = [
+            (restore::REQUEST, self.request.as_str()),
+            (restore::STATUS, message),
+            (restore::HAS_FAILED, &has_failed),
+        ];
         let data = Some(text.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
         replace(api, &ConfigMap { data, binary_data: Some(keys), ..found }).await?;
         Ok(())

@@ -112,9 +112,7 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
         let after = service.time();
         let point = Point { revision, time: whole_milliseconds(after.time) };
 
-        tokio::time::timeout(LOG_TIMEOUT, store_log(session, watch, revision))
-            .await
-            .map_err(|_| Error::LogBehind(LOG_TIMEOUT))??;
+        service.until_uploaded(LOG_TIMEOUT, store_log(session, watch, revision)).await??;
 
         while let Some(bytes) = chunk {
             writer.write(&bytes).await?;

@@ -160,7 +160,7 @@ async fn create(service: &Service, session: &Session) -> Result<Response, Error>
     // The base can be restored once the stored log reaches it.
     let mut timeline = session.timeline.subscribe();
     let restorable = timeline.wait_for(|timeline| timeline.reach(&base).is_some());
-    drop(tokio::time::timeout(LOG_TIMEOUT, restorable).await.map_err(|_| Error::LogBehind(LOG_TIMEOUT))?);
+    drop(service.until_uploaded(LOG_TIMEOUT, restorable).await?);
 
     let text = format!("Stored and verified a base at {} in {}.\n", base.manifest.point, session.id);
     Ok(Response::succeeded(text))

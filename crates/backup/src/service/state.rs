@@ -10,7 +10,7 @@ use base_telemetry::error_chain;
 use base_wait::Backoff;
 use net::health::{Problem, Reason, StatusRegistry};
 use time::OffsetDateTime;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::service::clock::{Clock, Moment, Reading};
@@ -107,6 +107,8 @@ pub(crate) struct Service {
     pub(crate) expects_restore: Cell<bool>,
     /// The current failure of each task.
     pub(crate) failures: RefCell<BTreeMap<Task, Failure>>,
+    /// Notified whenever an upload of the log has failed.
+    upload_failed: Notify,
     store: RefCell<Option<Store>>,
     pub(crate) clock: RefCell<Clock>,
     started: Instant,
@@ -133,6 +135,7 @@ impl Service {
             bundle_requested: watch::Sender::default(),
             expects_restore: Cell::default(),
             failures: RefCell::default(),
+            upload_failed: Notify::new(),
             store: RefCell::default(),
             clock: RefCell::default(),
             started: Instant::now(),
@@ -240,6 +243,26 @@ impl Service {
             tracing::info!(?task, error = error_chain(error), "another backup task failed; retrying");
         }
         self.report_problem();
+
+        if task == Task::Upload {
+            self.upload_failed.notify_waiters();
+        }
+    }
+
+    /// Awaits `stored`, which depends on the upload of the log. Fails after `timeout`, or with the cause
+    /// as soon as an upload fails.
+    pub(crate) async fn until_uploaded<T>(
+        &self,
+        timeout: Duration,
+        stored: impl Future<Output = T>,
+    ) -> Result<T, Error> {
+        tokio::select! {
+            biased;
+            result = tokio::time::timeout(timeout, stored) => result.map_err(|_| Error::LogBehind(timeout)),
+            () = self.upload_failed.notified() => {
+                Err(Error::NotStored(self.failure_with_remedy().unwrap_or_default()))
+            }
+        }
     }
 
     pub(crate) fn record_success(&self, task: Task) {

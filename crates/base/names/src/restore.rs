@@ -1,5 +1,8 @@
 //! The names through which the steps of a restore hand over their results.
 
+/// The init container that downloads the backup.
+pub const CONTAINER: &str = "restore";
+
 /// The directory on an etcd member's volume that holds the data to restore.
 pub const DIRECTORY: &str = "restore";
 /// The etcd snapshot in [`DIRECTORY`]. It is written last.
@@ -14,6 +17,8 @@ pub const IDENTITY: &str = "identity";
 pub const REQUEST: &str = "request";
 /// In the restore ConfigMap: the progress of the download, or why it waits.
 pub const STATUS: &str = "status";
+/// In the restore ConfigMap: `true` if [`STATUS`] is the error of the last attempt.
+pub const HAS_FAILED: &str = "has-failed";
 /// In the restore ConfigMap: the encrypted keys of the newest key bundle.
 pub const NEWEST_KEYS: &str = "newest-keys.age";
 /// In the restore ConfigMap: the encrypted keys of the key bundle at the restored point.

@@ -8,7 +8,7 @@ mod terminal;
 mod unquoted;
 
 pub use logs::{LogFormat, Logging, TelemetryError, error_chain, print_stderr, root_cause, seconds};
-pub use terminal::{printable, quoted};
+pub use terminal::{one_line, printable, quoted};
 pub use unquoted::Unquoted;
 
 /// The version of all binaries in the workspace, which are released together.

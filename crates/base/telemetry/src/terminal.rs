@@ -24,3 +24,18 @@ pub fn printable(text: &str) -> String {
 pub fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "'").replace(char::is_whitespace, " "))
 }
+
+/// Returns `text` as one line of at most `max_characters`. A long text loses its middle, because an error often
+/// gives its reason after the value that it quotes.
+pub fn one_line(text: &str, max_characters: usize) -> String {
+    const GAP: &str = " ... ";
+    let characters = || text.chars().map(|it| if it.is_control() { ' ' } else { it });
+    let length = text.chars().count();
+    if length <= max_characters {
+        return characters().collect();
+    }
+
+    let end = max_characters / 2;
+    let start = characters().take((max_characters - end).saturating_sub(GAP.len()));
+    start.chain(GAP.chars()).chain(characters().skip(length - end)).collect()
+}

@@ -9,10 +9,8 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use verdict::{ControlPlaneStatus, Report, Verdict, table};
 
+use crate::diagnose::log_tail::LogTail;
 use crate::diagnose::redact::Redactor;
-
-/// Only the end of a longer log is kept, so that the archive fits into a bug report.
-const MAX_LOG_BYTES: usize = 1024 * 1024;
 
 /// The files that were collected, and the reasons why others are missing.
 #[derive(Debug)]
@@ -63,8 +61,8 @@ impl Archive {
         self.files.insert(name.to_owned(), format!("{value:#}\n"));
     }
 
-    pub(crate) fn add_log(&mut self, name: &str, log: &[u8]) {
-        self.add_text(&format!("logs/{name}.log"), &String::from_utf8_lossy(last_lines(log, MAX_LOG_BYTES)));
+    pub(super) fn add_log(&mut self, name: &str, log: LogTail) {
+        self.add_text(&format!("logs/{name}.log"), &log.into_text());
     }
 
     pub(crate) fn add_status(&mut self, status: &ControlPlaneStatus) {
@@ -82,19 +80,6 @@ impl Archive {
     }
 }
 
-/// Returns at most the last `limit` bytes. A partial first line is dropped, because the redaction
-/// rules would not recognize it.
-fn last_lines(log: &[u8], limit: usize) -> &[u8] {
-    // The tail starts one byte early. If that byte is a newline, the line after it is complete and
-    // kept.
-    let Some(cut) = log.len().checked_sub(limit + 1) else { return log };
-    let tail = &log[cut..];
-    match tail.iter().position(|byte| *byte == b'\n') {
-        Some(newline) => &tail[newline + 1..],
-        None => &[],
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Read as _;
@@ -104,21 +89,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_log_is_cut_at_the_start_of_a_line() {
-        let log = b"token=planted\ntwo\n";
-        assert_eq!(last_lines(log, log.len()), log);
-        for limit in 4..log.len() {
-            assert_eq!(last_lines(log, limit), b"two\n");
-        }
-        assert_eq!(last_lines(log, 3), b"");
-    }
-
-    #[test]
     fn every_kind_of_content_is_redacted() {
         let mut archive = Archive::new().unwrap();
         archive.add_text("text.txt", "token=planted");
         archive.add_json("object.json", serde_json::json!({ "token": "planted" }));
-        archive.add_log("etcd-0", b"\xff token=planted");
+        let mut log = LogTail::default();
+        log.push(b"\xff token=planted");
+        archive.add_log("etcd-0", log);
         archive.add_problem("a log", "cannot reach https://user:planted@proxy");
 
         let packed = archive.pack("root", OffsetDateTime::UNIX_EPOCH).unwrap();

@@ -4,14 +4,16 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::Result;
-use base_names::{ReleaseObjects, labels};
+use base_names::{ReleaseObjects, labels, restore};
 use base_telemetry::error_chain;
+use http_body_util::BodyExt as _;
 use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::diagnose::Archive;
+use crate::diagnose::log_tail::LogTail;
 use crate::status::{Access, HostedControlPlane, HostedError, describe_kube_error};
 
 /// The API paths and resources that are listed by the release's label. ConfigMaps are not among
@@ -27,12 +29,10 @@ const RESOURCES: [(&str, &str); 8] = [
     ("apis/policy/v1", "poddisruptionbudgets"),
 ];
 /// The chart's init containers.
-const INIT_CONTAINERS: [&str; 2] = ["install", "restore"];
-/// How many lines of each log are requested. Fewer usually fit into the archive's limit for one log.
-const TAIL_LINES: u32 = 10_000;
-/// The most bytes that are requested of one log. A tenant can cause long lines. By default, the
-/// kubelet rotates a log at 10 MiB.
-const MAX_LOG_BYTES: u32 = 16 << 20;
+const INIT_CONTAINERS: [&str; 2] = ["install", restore::CONTAINER];
+/// How many lines of each log are requested, before audit events are left out. By default, the kubelet rotates a
+/// log at 10 MiB, which is fewer lines.
+const TAIL_LINES: u32 = 100_000;
 /// A log comes from the kubelet and can have megabytes, so it gets at least this long.
 const MIN_LOG_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -132,17 +132,19 @@ impl Collector<'_> {
     async fn add_logs(&mut self, logs: Vec<LogSource>) {
         let mut requests = JoinSet::new();
         for LogSource { name, url } in logs {
-            let path = format!(
-                "/api/v1/namespaces/{}/pods/{url}&tailLines={TAIL_LINES}&limitBytes={MAX_LOG_BYTES}",
-                self.namespace
-            );
-            let log = get(self.client.clone(), path, self.timeout.max(MIN_LOG_TIMEOUT));
-            requests.spawn(async move { (name, log.await) });
+            let path = format!("/api/v1/namespaces/{}/pods/{url}&tailLines={TAIL_LINES}", self.namespace);
+            let client = self.client.clone();
+            let timeout = self.timeout.max(MIN_LOG_TIMEOUT);
+            requests.spawn(async move {
+                let mut log = LogTail::default();
+                let result = get(&client, path, timeout, |piece| log.push(piece)).await;
+                (name, result.map(|()| log))
+            });
         }
 
         for (name, log) in requests.join_all().await {
             match log {
-                Ok(log) => self.archive.add_log(&name, &log),
+                Ok(log) => self.archive.add_log(&name, log),
                 Err(reason) => self.archive.add_problem(&format!("the log of {name}"), &reason),
             }
         }
@@ -150,8 +152,9 @@ impl Collector<'_> {
 
     /// Reads a JSON document. `source` names it in the problem, if that fails.
     async fn read(&mut self, source: &str, path: String) -> Option<Value> {
-        let body = get(self.client.clone(), path, self.timeout).await;
-        match body.and_then(|body| serde_json::from_slice::<Value>(&body).map_err(|it| it.to_string())) {
+        let mut body = Vec::new();
+        let result = get(&self.client, path, self.timeout, |piece| body.extend_from_slice(piece)).await;
+        match result.and_then(|()| serde_json::from_slice::<Value>(&body).map_err(|it| it.to_string())) {
             Ok(value) => Some(value),
             Err(reason) => {
                 self.archive.add_problem(source, &reason);
@@ -161,25 +164,31 @@ impl Collector<'_> {
     }
 }
 
-/// Returns the body of a response. The error is a message.
-async fn get(client: Client, path: String, timeout: Duration) -> Result<Vec<u8>, String> {
+/// Passes the body of a response to `receive` while it arrives. The error is a message.
+async fn get(
+    client: &Client,
+    path: String,
+    timeout: Duration,
+    mut receive: impl FnMut(&[u8]),
+) -> Result<(), String> {
     let request = http::Request::get(path).body(Body::empty()).map_err(|error| error.to_string())?;
-    // `Client::request_text` would reject a log that is not valid UTF-8.
+    let describe = |error: kube::Error| describe_kube_error(&error);
     let exchange = async {
-        let response = client.send(request).await?;
-        Ok((response.status(), response.into_body().collect_bytes().await?))
+        let response = client.send(request).await.map_err(describe)?;
+        let status = response.status();
+        let mut body = response.into_body();
+        if !status.is_success() {
+            let rejection = body.collect_bytes().await.map_err(describe)?;
+            let rejection: Value = serde_json::from_slice(&rejection).unwrap_or_default();
+            return Err(format!("{status}: {}", text(&rejection["message"])));
+        }
+
+        while let Some(frame) = body.frame().await {
+            receive(frame.map_err(describe)?.data_ref().map_or(&[], |data| data));
+        }
+        Ok(())
     };
-
-    let response = tokio::time::timeout(timeout, exchange)
-        .await
-        .map_err(|_| format!("no response within {timeout:?}"))?;
-    let (status, body) = response.map_err(|error: kube::Error| describe_kube_error(&error))?;
-
-    if status.is_success() {
-        return Ok(body.to_vec());
-    }
-    let rejection: Value = serde_json::from_slice(&body).unwrap_or_default();
-    Err(format!("{status}: {}", text(&rejection["message"])))
+    tokio::time::timeout(timeout, exchange).await.map_err(|_| format!("no response within {timeout:?}"))?
 }
 
 /// Returns the logs of a Pod's current and previous containers. Sidecars that an operator has added

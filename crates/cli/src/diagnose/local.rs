@@ -7,6 +7,7 @@ use base_names::files;
 use base_telemetry::error_chain;
 
 use crate::diagnose::Archive;
+use crate::diagnose::log_tail::LogTail;
 use crate::local::{ClusterName, Plan, SELF, StatePaths, control_plane_status};
 
 /// Collects the status, the settings, the records and the logs.
@@ -38,9 +39,11 @@ pub(crate) async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Res
     }
 
     for instance in plan.instances.iter().map(|instance| instance.name.as_str()).chain([SELF]) {
-        let mut log = read(&paths.rotated_log(instance), &mut archive);
-        log.extend(read(&paths.log(instance), &mut archive));
-        archive.add_log(instance, &log);
+        let mut log = LogTail::default();
+        for path in [paths.rotated_log(instance), paths.log(instance)] {
+            log.push(&read(&path, &mut archive));
+        }
+        archive.add_log(instance, log);
     }
     Ok(archive)
 }

@@ -91,7 +91,7 @@ pub struct SnapshotContent {
     pub revision: i64,
     /// The number of keys, including old revisions.
     pub keys: u64,
-    /// The file size.
+    /// The file size. It is 0 for a staged backup, whose keys and bytes are not counted.
     pub bytes: u64,
     /// The version of the etcd that wrote it. `None` before etcd 3.6.
     pub version: Option<String>,

@@ -187,19 +187,9 @@ pub(crate) async fn resources(client: &Client, api_version: &str) -> Result<Vec<
     Ok(all.filter(|it| it["name"].as_str().is_some_and(|name| !name.contains('/'))).cloned().collect())
 }
 
-/// Returns text that a tenant may have chosen as one short line. A long text loses its middle,
-/// because the API server gives its reason after the value that it quotes.
+/// Returns text that a tenant may have chosen as one short line.
 pub(crate) fn one_line(text: &str) -> String {
-    const GAP: &str = " ... ";
-    const END: usize = MAX_MESSAGE / 3;
-    let characters = || text.chars().map(|it| if it.is_control() { ' ' } else { it });
-    let length = text.chars().count();
-    if length <= MAX_MESSAGE {
-        return characters().collect();
-    }
-
-    let start = characters().take(MAX_MESSAGE - END - GAP.len());
-    start.chain(GAP.chars()).chain(characters().skip(length - END)).collect()
+    base_telemetry::one_line(text, MAX_MESSAGE)
 }
 
 /// A request to the hosted cluster has failed.

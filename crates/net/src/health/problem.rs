@@ -68,6 +68,8 @@ pub enum Reason {
     APIServerOverloaded,
     /// A new control plane does not start empty, because its store has a backup with the same name.
     EarlierBackupFound,
+    /// A new control plane cannot restore its backup, or the restore needs a decision.
+    RestoreFailing,
     /// etcd has no quorum or has not started yet, or an external etcd does not respond.
     EtcdUnavailable,
     /// No API server is ready and responds, or `pilothouse up` is not running.
@@ -246,7 +248,7 @@ impl Reason {
     fn consequences(self) -> (Effect, OnWait) {
         match self {
             Self::Paused => (Effect::Unavailable, OnWait::Report),
-            Self::EarlierBackupFound => (Effect::Unavailable, OnWait::Fail),
+            Self::EarlierBackupFound | Self::RestoreFailing => (Effect::Unavailable, OnWait::Fail),
             Self::EtcdRejectsWrites | Self::EtcdUnavailable | Self::APIServerUnavailable => {
                 (Effect::Unavailable, OnWait::Wait)
             }

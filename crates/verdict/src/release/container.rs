@@ -1,6 +1,6 @@
 //! Explains why a Pod's containers are not running, from their Kubernetes status.
 
-use base_names::Component;
+use base_names::{Component, restore};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use net::health::{OutOfMemory, Problem, Reason, describe_restart};
 use net::management_api::PodExt as _;
@@ -93,11 +93,11 @@ fn last_line(terminated: &ContainerStateTerminated) -> Option<&str> {
 /// Returns the state of a Pod that is held up by an init container, or `None` if it is not.
 pub(super) fn in_an_init_container(pod: &Pod) -> Option<PodState> {
     let status = pod.status.as_ref()?;
-    let unfinished = status.init_container_statuses.iter().flatten().find(|container| !is_done(container))?;
+    let unfinished = status.init_container_statuses.iter().flatten().find(|it| !is_done(pod, it))?;
     let running = unfinished.state.as_ref()?.running.as_ref();
     Some(match running {
         Some(running) => PodState::new(
-            Cause::Preparing,
+            if unfinished.name == restore::CONTAINER { Cause::Restoring } else { Cause::Preparing },
             RowState::Pending,
             format!("init container {} is running", unfinished.name),
             running.started_at.as_ref().and_then(timestamp),
@@ -107,11 +107,18 @@ pub(super) fn in_an_init_container(pod: &Pod) -> Option<PodState> {
 }
 
 /// Returns whether an init container has succeeded or is a sidecar that has started.
-fn is_done(container: &ContainerStatus) -> bool {
+fn is_done(pod: &Pod, container: &ContainerStatus) -> bool {
     let state = container.state.as_ref();
     let terminated = state.and_then(|state| state.terminated.as_ref());
-    terminated.is_some_and(|terminated| terminated.exit_code == 0)
-        || (container.started == Some(true) && state.is_some_and(|state| state.running.is_some()))
+    if terminated.is_some_and(|terminated| terminated.exit_code == 0) {
+        return true;
+    }
+
+    // The kubelet reports an ordinary init container as started too.
+    let mut specs = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
+    let is_sidecar =
+        specs.any(|it| it.name == container.name && it.restart_policy.as_deref() == Some("Always"));
+    is_sidecar && container.started == Some(true) && state.is_some_and(|state| state.running.is_some())
 }
 
 /// Returns why the main container is not running, or `None` if it runs.

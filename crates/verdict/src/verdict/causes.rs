@@ -116,8 +116,7 @@ impl<'a> Causes<'a> {
             return Some(node_failure);
         }
 
-        // The instance is waiting for its first certificates.
-        if instance.component != CertificateAuthority && instance.is_in(State::Bootstrapping) {
+        if instance.component != CertificateAuthority && awaits_certificates(instance) {
             return self.authority;
         }
 
@@ -293,7 +292,13 @@ fn is_quorum_loss(problem: &Problem) -> bool {
 
 /// Returns whether all of etcd is waiting for its first certificates.
 fn lacks_certificates(status: &ControlPlaneStatus) -> bool {
-    status.of(Etcd).next().is_some() && status.of(Etcd).all(|it| it.is_in(State::Bootstrapping))
+    status.of(Etcd).next().is_some() && status.of(Etcd).all(awaits_certificates)
+}
+
+/// Returns whether the instance has no certificates yet. During a restore, the certificate authority waits for the
+/// backup's keys, and reports why they do not arrive.
+fn awaits_certificates(instance: &InstanceStatus) -> bool {
+    instance.is_in(State::Bootstrapping) || instance.cause == Cause::Restoring
 }
 
 /// Returns the problem that keeps the certificate authority or cluster-bootstrap from getting

@@ -151,7 +151,7 @@ pub(super) fn explains_unreadiness(problem: &Problem, instance: &InstanceStatus)
     match problem.reason {
         Reason::ChangeRejected | Reason::EtcdRejectsWrites | Reason::ManagementNodeNotReady => true,
         Reason::CredentialsRejected => has_not_crashed && instance.is_in(State::Bootstrapping),
-        Reason::BackupFailing | Reason::EarlierBackupFound => has_not_crashed,
+        Reason::BackupFailing | Reason::EarlierBackupFound | Reason::RestoreFailing => has_not_crashed,
         // These keep a member from starting, whatever has ended its last child.
         Reason::EtcdDataLost
         | Reason::EtcdJoinBlocked
@@ -325,8 +325,9 @@ fn no_leader(status: &ControlPlaneStatus, component: Component, now: OffsetDateT
         return None;
     }
 
-    // A replica that has just restarted may have been the leader.
-    if !status.of(component).all(|it| has_settled(it, now)) {
+    // A replica that has just restarted may have been the leader. After an outage or a restore, the
+    // Lease of the former leader must expire first.
+    if !status.of(component).all(|it| has_settled(it, now)) || !has_api_settled(status, now) {
         return Some(Problem::new(Reason::RollingOut, format!("{component} is electing a leader"), ""));
     }
     Some(Problem::no_leader(component))
@@ -350,7 +351,7 @@ fn konnectivity(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Prob
 
     // Agents can connect only from a ready node, and need a moment after a server has started.
     let has_settled_server = status.of(Component::Konnectivity).any(|it| it.ready && has_settled(it, now));
-    if nodes.ready == 0 || !has_settled_server {
+    if nodes.ready == 0 || !has_settled_server || !has_api_settled(status, now) {
         return None;
     }
     Some(Problem::new(
@@ -364,6 +365,11 @@ fn konnectivity(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Prob
 /// Returns whether an instance has been running for a while.
 fn has_settled(instance: &InstanceStatus, now: OffsetDateTime) -> bool {
     instance.is_in(State::Running) && instance.since.is_some_and(|since| now - since >= SETTLE_TIME)
+}
+
+/// Returns whether the API has been up for long enough that its clients have reconnected.
+fn has_api_settled(status: &ControlPlaneStatus, now: OffsetDateTime) -> bool {
+    status.of(Component::KubeApiserver).any(|it| has_settled(it, now))
 }
 
 /// Describes a rotation that runs, or that the certificate authority has yet to notice.

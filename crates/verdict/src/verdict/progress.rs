@@ -23,7 +23,7 @@ enum Step {
     Short,
     /// It is part of a start or a restart.
     Start,
-    /// A drain, a defragmentation or the pull of an image.
+    /// A drain, a defragmentation, or the download of an image or a backup.
     Long,
 }
 
@@ -79,7 +79,7 @@ fn normal_step(instance: &InstanceStatus, installation: &Installation) -> Option
         }
         (Cause::Preparing | Cause::Waiting, _) => Some(Step::Start),
         // A kubelet does not report how far a pull is. A pull that fails has another cause.
-        (Cause::Pulling, _) => Some(Step::Long),
+        (Cause::Pulling | Cause::Restoring, _) => Some(Step::Long),
         _ => None,
     }
 }

@@ -220,6 +220,19 @@ fn a_leader_and_an_agent_may_be_missing_only_after_a_start() {
 }
 
 #[test]
+fn an_election_after_a_restore_has_no_remedy() {
+    let mut status = with_fault(false, KubeScheduler, |it| it.signals.leader = Some(false));
+    let now = START + time::Duration::hours(1);
+    for api_server in status.instances.iter_mut().filter(|it| it.component == KubeApiserver) {
+        api_server.since = Some(now - time::Duration::seconds(10));
+    }
+
+    let verdict = Verdict::of(&status, now);
+    assert_eq!(verdict.health, Health::Progressing);
+    assert!(verdict.problems.iter().all(|it| it.problem.remedy.is_empty()), "{verdict:?}");
+}
+
+#[test]
 fn the_first_nodes_get_time_to_start_their_agents() {
     for (new_nodes, expected) in [(3, "Progressing NodesJoining"), (2, "Degraded NoKonnectivityAgent")] {
         let status = plane(false, |it| (it.signals.agents, it.signals.new_nodes) = (Some(0), new_nodes));

@@ -177,3 +177,37 @@ async fn the_timeline_of_a_rehearsal_is_reported_and_never_restored_unasked() {
     assert!(output.contains("To undo this"), "{output}");
     assert_eq!(secrets(&plane).await, ["before", "after", "later"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_requested_base_fails_with_the_cause_while_the_log_cannot_be_stored() {
+    let backups = Backups::in_directory();
+    let plane = start(&backups, &SMALLEST).await;
+    plane.until_backup("the first base", |backup| backup.latest_revision.is_some()).await;
+
+    // The store can then be listed, but takes no segment.
+    let log = backups.file(&backups.catalog().await.timelines[0], "log").await;
+    let read_only = ReadOnly::mount(&log);
+    create_secret(&client(&plane.kubeconfig()).await, "default", "unstored").await;
+
+    let (code, output, errors) = plane.command(&["backup", "create"]).await;
+    drop(read_only);
+    assert!(code == 1 && errors.starts_with("Asking etcd-backup"), "{errors}");
+    assert!(format!("{output}{errors}").contains("Read-only file system"), "{output}{errors}");
+}
+
+/// A read-only mount of a directory on itself.
+struct ReadOnly<'a>(&'a std::path::Path);
+
+impl<'a> ReadOnly<'a> {
+    fn mount(directory: &'a std::path::Path) -> Self {
+        let mut mount = std::process::Command::new("mount");
+        assert!(mount.args(["--bind", "-o", "ro"]).args([directory, directory]).status().unwrap().success());
+        Self(directory)
+    }
+}
+
+impl Drop for ReadOnly<'_> {
+    fn drop(&mut self) {
+        let _reported_by_umount = std::process::Command::new("umount").arg("--lazy").arg(self.0).status();
+    }
+}

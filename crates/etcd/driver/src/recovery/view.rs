@@ -178,7 +178,7 @@ async fn inspect_snapshot(
         && let Some(summary) = member.volume.blocking(VolumeFiles::staged_summary).await?
     {
         // The download was verified, and etcdutl verifies the checksum again, so the file is not read
-        // here. The counts stay 0, because they appear only in the report.
+        // here. The report then leaves out the counts.
         let version = Some(summary.etcd_version);
         return Ok(Ok(SnapshotContent { revision: summary.revision, keys: 0, bytes: 0, version }));
     }

@@ -2,7 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::{OtherMember, Position, RecoveryRequest, RecoverySource, RecoveryView, Rejection};
+use super::{
+    OtherMember, Position, RecoveryRequest, RecoverySource, RecoveryView, Rejection, SnapshotContent,
+};
 use crate::observation::{Data, PeerVolume};
 
 /// What a recovery means for the other members.
@@ -23,11 +25,9 @@ pub fn report(request: &RecoveryRequest, view: &RecoveryView, rejections: &[Reje
 
     // Writing to a String cannot fail.
     if let Some(Ok(snapshot)) = &view.snapshot {
-        let _ = writeln!(
-            text,
-            "\nThe snapshot is valid: revision {}, {} keys, {} bytes.",
-            snapshot.revision, snapshot.keys, snapshot.bytes
-        );
+        let SnapshotContent { revision, keys, bytes, .. } = snapshot;
+        let size = if *bytes == 0 { String::new() } else { format!(", {keys} keys, {bytes} bytes") };
+        let _ = writeln!(text, "\nThe snapshot is valid: revision {revision}{size}.");
     }
 
     if rejections.is_empty() {

@@ -54,6 +54,9 @@ pub(crate) enum SecretStoreError {
     /// The source of the keys is not available yet.
     #[error("{0}")]
     Awaited(String),
+    /// The last attempt to download the backup has failed. The text includes the remedy.
+    #[error("cannot restore the backup: {0}")]
+    RestoreFailing(String),
     #[error("another replica is creating the keys")]
     Busy,
 }
@@ -61,6 +64,6 @@ pub(crate) enum SecretStoreError {
 impl SecretStoreError {
     /// Whether an operator must intervene.
     pub(super) fn needs_operator(&self) -> bool {
-        !matches!(self, Self::Api(_) | Self::Busy | Self::Awaited(_))
+        !matches!(self, Self::Api(_) | Self::Busy | Self::Awaited(_) | Self::RestoreFailing(_))
     }
 }

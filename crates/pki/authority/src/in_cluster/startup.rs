@@ -70,7 +70,9 @@ impl KeysOpened {
     async fn open(&self, now: OffsetDateTime) -> Result<OpenedSecrets, SecretStoreError> {
         self.await_backup_check().await?;
         if let Some(source) = &self.source {
-            Box::pin(self.store.import(source, &self.names, now)).await?;
+            let imported = Box::pin(self.store.import(source, &self.names, now)).await;
+            self.registry.failure("restore", imported.as_ref().err().and_then(restore_problem));
+            imported?;
         }
         self.store.open_or_create(now).await
     }
@@ -117,6 +119,12 @@ impl KeysOpened {
         }
         CheckResult::NotYet(reason)
     }
+}
+
+fn restore_problem(error: &SecretStoreError) -> Option<Problem> {
+    let remedy = "correct the cause in the message; the restore then continues by itself";
+    matches!(error, SecretStoreError::RestoreFailing(_))
+        .then(|| Problem::new(Reason::RestoreFailing, error.to_string(), remedy))
 }
 
 /// All API requests that authentication needs succeed.

@@ -8,6 +8,8 @@ use serde_json::Value;
 const MAX_LINES_AFTER_ERROR: usize = 10;
 /// The longest message, in characters. It has to fit into a table row.
 const MAX_LENGTH: usize = 300;
+/// An error of several lines takes no more of them once it has this many bytes.
+const MAX_CONTINUED_BYTES: usize = 4096;
 /// How the Go runtime reports an invalid memory access.
 const FAULTS: [&str; 2] = ["fatal error: fault", "panic: runtime error: "];
 
@@ -35,6 +37,9 @@ impl LastError {
     pub fn observe(&mut self, line: &[u8]) {
         let line = String::from_utf8_lossy(line);
         let line = line.trim_end();
+        if self.continue_error(line) {
+            return;
+        }
         self.lines_since = self.lines_since.saturating_add(1);
 
         // The first fatal line is the cause. Stack traces and further panics follow it.
@@ -56,6 +61,24 @@ impl LastError {
         }
     }
 
+    /// Appends `line` to the error if it is indented and follows it directly. klog writes an error of
+    /// several lines like that, between `err=<` and `>`.
+    fn continue_error(&mut self, line: &str) -> bool {
+        let Some((severity, error)) = &mut self.best else { return false };
+        let is_blank_in_value = line.is_empty() && error.contains("=< ") && !error.ends_with(" >");
+        let continues = line.starts_with(char::is_whitespace) || is_blank_in_value;
+        if *severity == Severity::Unknown || self.lines_since > 0 || !continues {
+            return false;
+        }
+
+        // CEL repeats the expression after a bar, which would displace the cause.
+        let text = line.trim_start();
+        if !text.is_empty() && !text.starts_with("| ") && error.len() < MAX_CONTINUED_BYTES {
+            error.extend([" ", text]);
+        }
+        true
+    }
+
     /// Returns the error without log prefixes, on one line.
     pub fn message(&self) -> Option<String> {
         let (_, line) = self.best.as_ref()?;
@@ -63,7 +86,7 @@ impl LastError {
         if let Some(function) = &self.faulting_function {
             text = format!("{text} in {function}");
         }
-        Some(text.replace(char::is_control, " ").chars().take(MAX_LENGTH).collect())
+        Some(base_telemetry::one_line(&text, MAX_LENGTH))
     }
 }
 
@@ -138,6 +161,9 @@ fn from_text(line: &str) -> String {
         Some((_header, text)) if klog_level(line).is_some() => text,
         _ => line,
     };
+    if let Some(lines) = text.strip_prefix(r#""command failed" err=< "#) {
+        return lines.trim_end_matches(" >").to_owned();
+    }
     match text.strip_prefix(r#""command failed" err=""#) {
         Some(quoted) => quoted.strip_suffix('"').unwrap_or(quoted).replace("\\\"", "\""),
         None => text.trim_start_matches("Error: ").to_owned(),
@@ -185,6 +211,13 @@ mod tests {
                 "fatal error: fault in example.com/a.(*B).c",
             ),
             ("Error: invalid port\n".to_owned(), "invalid port"),
+            (
+                format!(
+                    "E1122 19:30:11.1   19 run.go:72] \"command failed\" err=<\n\tjwt[0]: no list\n\t | a.b\n\t | .^\n\
+                     \t\n\tjwt[1]: empty\n >\n{INFO} indented\n"
+                ),
+                "jwt[0]: no list jwt[1]: empty",
+            ),
             (format!("{INFO}cannot open a file\n"), "cannot open a file"),
             (
                 r#"{"level":"fatal","msg":"discovery failed","error":"bad URL"}"#.to_owned(),
@@ -201,6 +234,12 @@ mod tests {
         ] {
             assert_eq!(message(&output).as_deref(), Some(expected), "{output}");
         }
+    }
+
+    #[test]
+    fn a_long_error_keeps_its_start_and_its_cause() {
+        let shown = message(&format!("Error: jwt[0]: {}: no such field", "x".repeat(999))).unwrap();
+        assert!(shown.starts_with("jwt[0]") && shown.ends_with("no such field"), "{shown}");
     }
 
     #[test]

@@ -14,7 +14,9 @@ pub(super) fn report(component: Component, error: &(dyn Error + 'static)) -> Exi
     if tracing::enabled!(tracing::Level::ERROR) {
         log(error);
     } else {
-        base_telemetry::print_stderr(&format!("{}: {}", component.supervisor(), error_chain(error)));
+        // The status shows only the last line of a container's log.
+        let cause = error_chain(error).replace('\n', " ");
+        base_telemetry::print_stderr(&format!("{}: {cause}", component.supervisor()));
     }
     ExitCode::from(exit_code(error))
 }

@@ -185,11 +185,30 @@ fn a_pending_pod_shows_its_current_step() {
 }
 
 #[test]
+fn an_init_container_that_has_started_is_no_image_pull() {
+    let mut cluster = Cluster::healthy();
+    let mut restore = container("restore", &json!({"running": {}}));
+    restore["started"] = json!(true);
+    let status = &mut cluster.pods.get_mut(API_SERVER).unwrap()["status"];
+    status["initContainerStatuses"] = json!([restore]);
+    status["containerStatuses"][0]["state"] = json!({"waiting": {"reason": "PodInitializing"}});
+    cluster.answers.remove(API_SERVER);
+
+    let row = cluster.row(API_SERVER);
+    assert_eq!(
+        (row.cause, row.reason.as_str()),
+        (crate::Cause::Restoring, "init container restore is running")
+    );
+}
+
+#[test]
 fn a_running_sidecar_does_not_count_as_a_pending_init_container() {
     let mut cluster = Cluster::healthy();
     let mut sidecar = container("proxy", &json!({"running": {}}));
     sidecar["started"] = json!(true);
-    cluster.pods.get_mut(API_SERVER).unwrap()["status"]["initContainerStatuses"] = json!([sidecar]);
+    let pod = cluster.pods.get_mut(API_SERVER).unwrap();
+    pod["spec"]["initContainers"] = json!([{"name": "proxy", "restartPolicy": "Always"}]);
+    pod["status"]["initContainerStatuses"] = json!([sidecar]);
     cluster.answers.insert(API_SERVER.to_owned(), Err("connection refused".to_owned()));
 
     let row = cluster.row(API_SERVER);

@@ -50,7 +50,16 @@ async fn a_deleted_release_waits_for_its_restore() {
     tenant.kubectl(&["create", "secret", "generic", "restore-identity", &identity]).await.unwrap();
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(offered_values(&remedy).unwrap().as_bytes()).unwrap();
+    minio.stop().await;
     release.upgrade(&chart(), &[&format!("--values={}", file.path().display())]).await;
+    eventually("the first line names the obstacle of the restore", WORKER_TIMEOUT, async || {
+        let status = Status::of(&release, tenant.kubeconfig()).await;
+        let first_line =
+            status.verdict.problems.first().map(|it| (it.reason, it.message.contains("unreachable")));
+        if first_line == Some((Reason::RestoreFailing, true)) { Ok(()) } else { Err(status.output) }
+    })
+    .await;
+    minio.restart_in(&network).await;
     release.wait().await.unwrap();
     kubectl(&["get", "namespace", "kept"]).await.unwrap();
 
