@@ -11,7 +11,7 @@ permissions:
 jobs:
   suite:
     runs-on: ubuntu-24.04
-    timeout-minutes: 330
+    timeout-minutes: 345
     strategy:
       fail-fast: false
       matrix:
@@ -21,6 +21,7 @@ jobs:
           - test --suite local
           - test --suite hosted
           - test --suite release
+          - test --suite install
           - test --suite macos
           - test --suite local --long
           - test --suite hosted --long -- --ignored
@@ -37,7 +38,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      # A job that times out is cancelled and saves no cache, so this step times out first.
       - name: Run the tests
+        timeout-minutes: 330
         env:
           ARGUMENTS: ${{ matrix.arguments }}
         run: |

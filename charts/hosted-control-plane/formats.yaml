@@ -133,8 +133,12 @@ store:
   expected: >-
     s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX?account_name=NAME or an absolute path.
     Give an S3 server as ?endpoint=URL, and credentials in credentialsSecret
-  pattern: (s3|gs|az)://[^/?@:]+ (/[^?#]*)? (\? <storeOption>? (&<storeOption>?)*)? | (file://)?/.*
+  pattern: (s3|gs|az)://[-A-Za-z0-9_.]+ (/[^?#]*)? (\? <storeOption>? (&<storeOption>?)*)? | (file://)?/.*
   except: .*\?.*%(40|3[Ff]).*
 recipient:
-  expected: an age public key, which starts with age1. Use the output of `age-keygen -y FILE`
-  pattern: age1[a-z0-9]{58,}
+  expected: >-
+    a whole age public key, as printed by `age-keygen -y FILE`. The keys of age plugins and SSH keys are not
+    supported
+  pattern: age1 <bech32>{58} | age1pq1 <bech32>{976} <bech32>{976}
+bech32:
+  pattern: "[02-9ac-hj-np-z]"

@@ -11,6 +11,8 @@ mod formats;
 pub(crate) mod images;
 mod import_values;
 mod kubeadm;
+mod load_balancers;
+mod neighbors;
 mod objects;
 mod platforms;
 mod settings;

@@ -26,6 +26,8 @@ pub(crate) enum Need {
     Faults,
     /// An HTTP proxy and a SOCKS proxy.
     Proxies,
+    /// The system's protobuf compiler.
+    Protobuf,
     /// Prometheus and promtool.
     Prometheus,
     /// Tools that run an emulated machine.
@@ -144,6 +146,12 @@ const PACKAGES: &[Package] = &[
         purpose: "runs binaries with a wrong clock",
         needs: &[Need::Faults],
         is_installed: || libfaketime().is_some(),
+    },
+    Package {
+        name: "protobuf-compiler",
+        purpose: "builds etcd-client outside the checkout",
+        needs: &[Need::Protobuf],
+        is_installed: || find("protoc").is_some(),
     },
     Package {
         name: "prometheus",

@@ -25,7 +25,7 @@ tests:
           pattern: '"tenant.demo"'
   - it: mounts the credentials and the CA
     template: backup/deployment.yaml
-    set: {backup.credentialsSecret: store, backup.caBundle: PEM}
+    set: {backup.credentialsSecret: store, backup.caBundle: "-----BEGIN CERTIFICATE-----"}
     asserts:
       - contains:
           path: spec.template.spec.volumes

@@ -14,7 +14,6 @@ use base_fs::FileError;
 use pki_age::{AgeError, Identity, KeyBundle};
 use supervisor_runtime::config::{AcceptedChanges, Config, ConfigError, Loss, parse, required};
 use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 pub use crate::restore::init_container::RestoreCommand;
 use crate::restore::later_keys::{Relation, Summary};
@@ -245,11 +244,7 @@ impl Restore {
 
     /// Finds the target in the store and opens its key bundles. Writes nothing.
     pub async fn plan(source: &Source) -> Result<Self, RestoreError> {
-        let path = &source.identity_file;
-        let text = base_fs::read_mounted_secret(path, MAX_IDENTITY_BYTES)?;
-        let identity: Identity = String::from_utf8_lossy(&text)
-            .parse()
-            .map_err(|source| RestoreError::Identity { path: path.clone(), source })?;
+        let identity = read_identity(&source.identity_file)?;
         Self::plan_in(Store::open(&source.store)?, identity, source).await
     }
 
@@ -592,12 +587,8 @@ pub fn target(time: Option<OffsetDateTime>, revision: Option<i64>) -> Target {
     time.map(Target::Time).or(revision.map(Target::Revision)).unwrap_or(Target::Latest)
 }
 
-/// A text is not an RFC 3339 time.
-#[derive(Debug, thiserror::Error)]
-#[error("expected a time with a zone, such as 2026-12-24T18:30:00Z")]
-pub struct InvalidTime;
-
-/// Parses an RFC 3339 time for a flag.
-pub fn parse_time(text: &str) -> Result<OffsetDateTime, InvalidTime> {
-    OffsetDateTime::parse(text, &Rfc3339).map_err(|_| InvalidTime)
+/// Reads the operator's age identity.
+pub fn read_identity(path: &Path) -> Result<Identity, RestoreError> {
+    let text = base_fs::lossy_text(&base_fs::read_mounted_secret(path, MAX_IDENTITY_BYTES)?);
+    text.parse().map_err(|source| RestoreError::Identity { path: path.to_owned(), source })
 }

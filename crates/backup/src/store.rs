@@ -9,6 +9,7 @@
 mod base;
 mod catalog;
 mod connect;
+mod credentials;
 mod data_key;
 mod error;
 mod fold;

@@ -17,13 +17,9 @@ pub(crate) use in_pod::{ask_hosted, is_running};
 use pki_age::{Identity, KeyBundle};
 pub(crate) use release::{IMMEDIATELY, Release};
 
-/// Largest identity file. A file with many post-quantum keys and their comments is far smaller.
-pub(crate) const MAX_IDENTITY_SIZE: u64 = 256 * 1024;
-
 /// Reads the operator's identity, and opens the store with it.
 async fn unlock(store: &StoreConfig, identity_file: &Path) -> Result<(Store, Identity)> {
-    let text = base_fs::read_mounted_secret(identity_file, MAX_IDENTITY_SIZE)?;
-    let identity: Identity = String::from_utf8_lossy(&text).parse()?;
+    let identity = backup::restore::read_identity(identity_file)?;
     let unlocked = Box::pin(Store::open(store)?.unlock(&identity)).await?;
     Ok((unlocked, identity))
 }

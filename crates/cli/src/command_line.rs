@@ -102,7 +102,9 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         }
         Action::ImportValues { file } => {
             let list = base_fs::read_limited(&file, MAX_CONFIG_MAPS_BYTES)?;
-            print_line(etcd_import::values_file(&String::from_utf8_lossy(&list))?.trim_end())
+            let source = file.display().to_string();
+            let text = base_fs::text(&list).with_context(|| format!("cannot read {source}"))?;
+            print_line(etcd_import::values_file(&text, &source)?.trim_end())
         }
         Action::Down(arguments) => down(arguments, signals).await,
         Action::Download(arguments) => {

@@ -57,7 +57,7 @@ pub use ports::{PortBlock, PortUse};
 pub(crate) use prepare::{UpRequest, dry_run, prepare, validate_and_download};
 pub(crate) use revoke::revoke_admin_kubeconfigs;
 pub(crate) use rotate::{check_not_in_progress, next_number, rotate};
-pub(crate) use shell::{shell_exports, shell_quote};
+pub(crate) use shell::shell_exports;
 pub use state_directory::StateDirectory;
 pub(crate) use state_directory::{read_manifest, state_root};
 pub(crate) use up::up;

@@ -11,9 +11,11 @@ mod rules;
 mod steps;
 mod switch;
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use base_fs::shell_quote;
 use base_names::Component;
 use base_telemetry::{error_chain, print_stderr};
 use etcd_planner::stored::Objection;
@@ -26,7 +28,6 @@ use self::prepare::{connect_backup, prepare, sync_members};
 use self::steps::Undo;
 use self::switch::{FENCED_FOR_MOVE, Finished, check_before_outage};
 use crate::commands::{Target, WaitOptions};
-use crate::local::shell_quote;
 
 /// The time for the other members to copy the data.
 const HEALTH_TIMEOUT: Duration = Duration::from_mins(15);
@@ -45,7 +46,7 @@ pub(crate) async fn restore(
     print: impl Fn(&str),
 ) -> Result<()> {
     let instances = Instances::open(target).await?;
-    let identity = shell_quote(&request.identity_file);
+    let identity = lasting_path(&request.identity_file);
     // `undo_kms_keys` is known after `prepare`, and `previous` once the last write is stored.
     let mut requested = Switch {
         id: format!("{:032x}", rand::random::<u128>()),
@@ -144,7 +145,17 @@ pub(crate) async fn unfence(target: &Target) -> Result<String> {
         (None, Instances::Local(..)) => return Ok("The control plane is not fenced.".to_owned()),
     }
 
-    Ok(outcome + "Removed the fence. Follow the start with `pilothouse status`.")
+    Ok(format!("{outcome}Removed the fence. Follow the start with `{}`.", target.command("status")))
+}
+
+/// Formats the path of a file for a command that is run later, from any directory. A pipe will be gone by then.
+fn lasting_path(file: &Path) -> String {
+    match std::path::absolute(file) {
+        Ok(path) if path.is_file() && !path.starts_with("/dev/fd") && path != Path::new("/dev/stdin") => {
+            shell_quote(&path)
+        }
+        _ => "FILE".to_owned(),
+    }
 }
 
 /// Describes a switch that has taken place, with the command that undoes it. `identity` is the text

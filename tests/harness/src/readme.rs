@@ -51,15 +51,15 @@ fn shell_blocks(markdown: &str) -> Vec<Block<'_>> {
 mod tests {
     use super::*;
 
-    /// The smoke suite runs `quick-start`, the hosted suite runs `helm`, and `.ci/run` runs
-    /// `test`.
+    /// The smoke suite runs `quick-start`, the hosted suite runs `connect` and `install`, the install
+    /// suite runs `cargo-install`, and `.ci/run` runs `test`.
     #[test]
     fn every_shell_block_in_the_readme_is_run_by_a_test() {
         let mut markers: Vec<_> = shell_blocks(README).iter().map(|block| block.marker).collect();
         markers.sort_unstable();
         assert_eq!(
             markers,
-            [Some("connect"), Some("install"), Some("quick-start"), Some("test")],
+            [Some("cargo-install"), Some("connect"), Some("install"), Some("quick-start"), Some("test")],
             "each sh block in README.md needs its own <!-- test: MARKER --> line and a test that runs it"
         );
     }

@@ -41,7 +41,10 @@ fn values(component: Component) -> Value {
     if let (Component::EtcdBackup, Some(fields)) = (component, values.as_object_mut()) {
         fields.remove("replicas");
         fields.insert("url".to_owned(), json!("s3://backups/demo"));
-        fields.insert("recipients".to_owned(), json!([format!("age1{}", "q".repeat(58))]));
+        fields.insert(
+            "recipients".to_owned(),
+            json!(["age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"]),
+        );
     }
     if component == Component::Etcd {
         values["version"] = json!("3.7.5");

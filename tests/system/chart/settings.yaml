@@ -71,6 +71,8 @@ valid:
     restore.time: "2026-12-24T18:30:00.5+01:00"
     up: &identity {restore.identityFile: /identity}
   - {restore: *restore, restore.revision: 1800000000000001, up: *identity}
+  - apiServer.extraArgs: [--tls-cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, --tls-min-version=VersionTLS13]
+    scheduler.extraArgs: ["--tls-cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"]
   - import: {secretName: pki, awaitSnapshot: true}
     addons: &no-addons {coreDNS: {enabled: false}, kubeProxy: {enabled: false}}
     up: {import: {directory: /pki, snapshotFile: /snapshot.db}}
@@ -138,6 +140,7 @@ invalid:
     - --log-level=info
     - [log-level]
     - [--data-dir=/data]
+    - [--cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]
     - ["--listen-metrics-urls=http://0.0.0.0:2381"]
     - ["--listen-metrics-urls=http://[::1]:8686,http://127.0.0.1:2382"]
   cloudControllerManager.extraArgs: [[--webhook-secure-port=10258]]
@@ -203,6 +206,7 @@ invalid:
   apiServer.extraArgs:
     - ["--oidc_issuer_url=https://example.com"]
     - {apiServer.audit.enabled: true, apiServer.extraArgs: [--audit-policy-file=/policy]}
+    - [--tls-cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]
 
   controllerManager.replicas: [0, 9]
   scheduler.replicas: [0, 9]

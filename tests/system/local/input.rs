@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod changes;
+mod kubeconfigs;
 pub(super) mod operator_errors;
 mod preflight;
 mod settings;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use sha2::{Digest as _, Sha256};
@@ -13,24 +13,26 @@ use crate::images::SourceCommit;
 use crate::{checkout, program};
 
 /// Writes `pilothouse-VERSION-linux-ARCHITECTURE.tar.gz`. It holds one folder with all binaries,
-/// because `pilothouse up` looks for the supervisors next to itself. The binaries must be built.
-pub(super) fn write(
+/// because `pilothouse up` looks for the supervisors next to itself. The binaries must be built. Returns its path.
+pub(crate) fn write(
     workspace: &Workspace,
     version: &str,
     profile: &str,
     architecture: Architecture,
     commit: &SourceCommit,
     output: &Path,
-) -> Result<()> {
+) -> Result<PathBuf> {
     let name = format!("pilothouse-{version}-linux-{}", architecture.name());
+    let path = output.join(format!("{name}.tar.gz"));
     let mut tar = program::program("tar");
-    tar.args(["--create", "--gzip", "--file"]).arg(output.join(format!("{name}.tar.gz")));
+    tar.args(["--create", "--gzip", "--file"]).arg(&path);
     // Leave out everything that differs between two builds of one commit.
     tar.args(["--owner=0", "--group=0", "--numeric-owner", "--mode=u=rwX,go=rX"]);
     tar.arg(format!("--mtime=@{}", commit.epoch)).arg(format!("--transform=s,^,{name}/,"));
     tar.arg("--directory").arg(checkout::root()).arg("LICENSE");
     tar.arg("--directory").arg(workspace.target_directory.join(architecture.target()).join(profile));
-    program::run(tar.args(workspace.products().map(|package| &package.name)))
+    program::run(tar.args(workspace.products().map(|package| &package.name)))?;
+    Ok(path)
 }
 
 /// Lists every file in `directory` in the format of `sha256sum`.

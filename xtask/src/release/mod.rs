@@ -14,6 +14,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
+pub(crate) use self::archive::write as write_archive;
 use self::archive::write_text;
 pub(crate) use self::arguments::Arguments;
 use crate::architecture::Architecture;

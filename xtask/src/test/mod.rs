@@ -2,6 +2,7 @@
 //! (`docs/design/builds-and-tests.md#test-suites`).
 
 mod fixtures;
+mod install;
 mod lint;
 mod macos;
 mod previous;
@@ -156,6 +157,7 @@ mod tests {
                 Suite::Unit | Suite::Smoke => true,
                 Suite::Lint | Suite::Chart => ci.contains("--suite lint,chart "),
                 Suite::Release => nightly.contains("--suite release\n"),
+                Suite::Install => nightly.contains("--suite install\n"),
                 Suite::Macos => nightly.contains("--suite macos\n"),
                 Suite::Local => nightly.contains("--suite local\n"),
                 Suite::Hosted => nightly.contains("--suite hosted\n"),

@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::fixtures::{Fixture, fixtures_of, requirements_of};
 use super::runner::{self, Runner};
 use super::selection::{self, Long, Selection, Test};
-use super::{lint, macos, release, stores};
+use super::{install, lint, macos, release, stores};
 use crate::cargo_metadata::Workspace;
 use crate::components::{DEFAULT_KUBERNETES, Release};
 use crate::requirements::Need;
@@ -43,6 +43,8 @@ pub(super) enum Suite {
     Hosted,
     /// Each claim of the README's feature list, on real nodes. Needs root, Go and micromamba
     Release,
+    /// `cargo install --git` of the last commit, and the release's archive. Needs Go
+    Install,
     /// Type check of the command for macOS. Needs micromamba
     Macos,
 }
@@ -57,13 +59,14 @@ impl Suite {
             Self::Local => "local",
             Self::Hosted => "hosted",
             Self::Release => "release",
+            Self::Install => "install",
             Self::Macos => "macos",
         }
     }
 
     /// The other suites run only checks, which no filter selects.
     fn has_tests(self) -> bool {
-        !matches!(self, Self::Lint | Self::Macos)
+        !matches!(self, Self::Lint | Self::Install | Self::Macos)
     }
 
     /// The time is that of the whole suite, without its long tests.
@@ -76,6 +79,7 @@ impl Suite {
             Self::Local => Step { title: "Run the local suite", minutes: 120 },
             Self::Release => Step { title: "Run the release suite", minutes: 110 },
             Self::Hosted => Step { title: "Run the hosted suite", minutes: 150 },
+            Self::Install => Step { title: "Run the install suite", minutes: 10 },
             Self::Macos => Step { title: "Run the macos suite", minutes: 4 },
         }
     }
@@ -96,6 +100,7 @@ impl Plan {
         match self.suite {
             Suite::Unit if self.tests.iter().any(|test| test.is_long) => vec![Need::Root, Need::Images],
             Suite::Unit | Suite::Lint | Suite::Macos => Vec::new(),
+            Suite::Install => vec![Need::Protobuf],
             _ => requirements_of(&fixtures_of(names(&self.tests))),
         }
     }
@@ -134,6 +139,7 @@ impl Context<'_> {
     pub(super) fn run(&self, plan: &Plan) -> Result<()> {
         match plan.suite {
             Suite::Lint => return lint::run(&self.workspace),
+            Suite::Install => return install::run(&self.workspace, &self.release, self.scratch),
             Suite::Macos => return macos::run(&self.workspace),
             Suite::Unit => return self.run_unit(&plan.tests),
             Suite::Release => {

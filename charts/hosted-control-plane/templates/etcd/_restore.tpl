@@ -79,6 +79,11 @@ backup:
   {{- range $externalAddresses }}
     {{- $names = append $names (include "pilothouse.hostOf" .) }}
   {{- end }}
+  {{- $authenticators := list }}
+  {{- range .Values.apiServer.jwtAuthenticators }}
+    {{- $compared := set (pick . "claimMappings" "claimValidationRules") "issuer" (pick (.issuer | default dict) "url" "audiences") }}
+    {{- $authenticators = append $authenticators $compared }}
+  {{- end }}
   {{- $values := dict
         "clusterName" (include "pilothouse.clusterName" .)
         "acceptedChanges" (include "pilothouse.acceptedChanges" (dict "root" . "kinds" (list "import")) | fromJsonArray)
@@ -86,7 +91,10 @@ backup:
         "nodes" (dict
           "joinAddress" (.Values.nodes.joinAddress | default (first $externalAddresses))
           "kubeletConfiguration" .Values.nodes.kubeletConfiguration)
-        "apiServer" (dict "certSANs" $names "serviceAccountIssuers" .Values.apiServer.serviceAccountIssuers)
+        "apiServer" (dict
+          "certSANs" $names
+          "serviceAccountIssuers" .Values.apiServer.serviceAccountIssuers
+          "jwtAuthenticators" $authenticators)
         "controllerManager" dict
         "scheduler" dict
         "etcd" dict }}

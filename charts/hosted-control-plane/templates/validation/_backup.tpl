@@ -17,6 +17,53 @@
       - An Azure container needs its storage account. Add ?account_name=NAME to {{ .section }}.url.
     {{- end }}
   {{- end }}
+
+  {{- /* A first install or a restore would wait for a store that no process can open. */}}
+  {{- if regexMatch `^(s3|gs|az)://` $store.url }}
+    {{- include "pilothouse.validate.storeOptions" (dict "key" (print .section ".url") "url" $store.url) }}
+  {{- end }}
+  {{- if and $store.caBundle (not (regexMatch `(?m)^\s*-----BEGIN CERTIFICATE-----\s*$` $store.caBundle)) }}
+    - {{ .section }}.caBundle has no PEM certificate. Set it to the text of the certificates with its line breaks,
+      and not to a path or to base64.
+  {{- end }}
+{{- end }}
+
+{{/* Errors in the options of a store's URL. They repeat those of crates/backup/src/store/store_url.rs.
+     Argument: dict with key and url. */}}
+{{- define "pilothouse.validate.storeOptions" }}
+  {{- $endpoint := list `https?://[^/\s]\S*` "an http:// or https:// URL" }}
+  {{- $name := list `[-\w.]+` "a name" }}
+  {{- $s3 := dict
+        "endpoint" $endpoint
+        "region" $name
+        "virtual_hosted_style_request" (list `(?i)true|false|1|0|on|off|yes|no|y|n` "true or false")
+        "checksum_algorithm" (list `(?i)sha256|crc64nvme` "sha256")
+        "server_side_encryption" (list `AES256|aws:kms|aws:kms:dsse` "AES256 or aws:kms")
+        "sse_kms_key_id" (list `[-\w.:/]+` "the ID or ARN of a key") }}
+  {{- $providers := dict "s3" $s3 "gs" (dict "base_url" $endpoint) "az" (dict "account_name" $name "endpoint" $endpoint) }}
+  {{- $known := get $providers (trunc 2 .url) }}
+
+  {{- $given := dict }}
+  {{- range $option := regexFind `\?.*` .url | trimPrefix "?" | splitList "&" | compact }}
+    {{- $parts := splitn "=" 2 $option }}
+    {{- $value := regexReplaceAll `(?i)%2F` (regexReplaceAll `(?i)%3A` $parts._1 ":") "/" }}
+    {{- $format := get $known $parts._0 }}
+    {{- if not $format }}
+      - {{ $.key }}: this kind of store has no option {{ $parts._0 }}. Use only {{ keys $known | sortAlpha | join ", " }}.
+    {{- else if hasKey $given $parts._0 }}
+      - {{ $.key }}: {{ $parts._0 }} is given twice. Remove one.
+    {{- else if not (regexMatch (printf `^(%s)$` (first $format)) $value) }}
+      - {{ $.key }}: set {{ $parts._0 }} to {{ last $format }}.
+    {{- end }}
+    {{- $_ := set $given $parts._0 $value }}
+  {{- end }}
+
+  {{- if and $given.sse_kms_key_id (not (hasPrefix "aws:kms" (get $given "server_side_encryption"))) }}
+    - {{ .key }}: sse_kms_key_id needs server_side_encryption=aws:kms.
+  {{- end }}
+  {{- if regexMatch `^\w+://[^?]*//` .url }}
+    - {{ .key }}: the prefix has two slashes in a row. Remove one.
+  {{- end }}
 {{- end }}
 
 {{/* Errors in `backup`. Argument: context. */}}
@@ -40,6 +87,13 @@
   {{- if and (include "pilothouse.isDirectory" $backup.url) (not $hasMounts) }}
     - backup.url is a directory, but no volume is mounted. Add one to backup.pod.volumes and
       backup.pod.volumeMounts.
+  {{- end }}
+
+  {{- /* The certificate authority would reject the key, and a first install would stay down. */}}
+  {{- range $index, $recipient := $backup.recipients }}
+    {{- if not (include "pilothouse.hasBech32Checksum" $recipient) }}
+      - Entry {{ add1 $index }} of backup.recipients has a typing error. Copy it again from `age-keygen -y FILE`.
+    {{- end }}
   {{- end }}
 
   {{- /* An X25519 key, which has 62 characters, would undo the protection of a post-quantum key. */}}
@@ -79,12 +133,13 @@
 
   {{- /* The pattern checks the format. `toDate` returns zero for a date that does not exist. */}}
   {{- with $time := $restore.time }}
-    {{- $pattern := `^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]+)?(Z|[-+][0-9]{2}:[0-9]{2})$` }}
-    {{- $hasFormat := regexMatch $pattern $time }}
-    {{- $exists := not (toDate "2006-01-02T15:04:05Z07:00" $time).IsZero }}
+    {{- $clock := `([01][0-9]|2[0-3]):[0-5][0-9](:([0-5][0-9]|60)([.,][0-9]{1,9})?)?` }}
+    {{- $zone := `([Zz]|[-+]([01][0-9]|2[0-3])(:?[0-5][0-9])?)` }}
+    {{- $hasFormat := regexMatch (printf `^[-0-9]{10}[Tt ]%s%s$` $clock $zone) (trim $time) }}
+    {{- $exists := not (trim $time | trunc 10 | toDate "2006-01-02").IsZero }}
     {{- if not (and $hasFormat $exists) }}
-      - restore.time: {{ quote $time }} is not a time in RFC 3339 format. Write it with seconds and a time zone,
-        such as 2026-12-24T18:30:00Z.
+      - restore.time: {{ quote $time }} is not an existing date with a time and a zone. Write it like
+        2026-12-24T18:30:00Z.
     {{- end }}
   {{- end }}
 

@@ -11,6 +11,7 @@
     {{- $section := dict "root" $ "section" $name "values" $values "reserved" $reserved }}
     {{- include "pilothouse.validate.extraArgs" $section }}
     {{- include "pilothouse.validate.extraEnv" $section }}
+    {{- include "pilothouse.validate.cipherSuites" $section }}
   {{- end }}
 {{- end }}
 
@@ -23,6 +24,25 @@
     {{- $flag := include "pilothouse.flagName" $argument }}
     {{- with $reason := include "pilothouse.reservation" (dict "reserved" $.reserved "flag" $flag) }}
       - {{ $.section }}.extraArgs: --{{ $flag }} is not allowed: {{ $reason }}.
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{/* The error for cipher suites that no certificate of the control plane can serve. Clients with TLS 1.3 would
+     hide it. Argument: dict with section (its name) and values. */}}
+{{- define "pilothouse.validate.cipherSuites" }}
+  {{- $minVersion := include "pilothouse.flagValue" (dict "args" .values.extraArgs "flag" "tls-min-version") }}
+  {{- range $flag := list "tls-cipher-suites" "cipher-suites" }}
+    {{- /* Repeated flags add up. */}}
+    {{- $suites := "" }}
+    {{- range $argument := $.values.extraArgs }}
+      {{- $suites = print $suites (include "pilothouse.flagValue" (dict "args" (list $argument) "flag" $flag)) }}
+    {{- end }}
+
+    {{- $needsRSA := and (contains "_RSA_" $suites) (not (contains "_ECDSA_" $suites)) }}
+    {{- if and $needsRSA (not (has $minVersion (list "VersionTLS13" "TLS1.3"))) }}
+      - {{ $.section }}.extraArgs: --{{ $flag }} has only suites for RSA keys, but the certificates have ECDSA keys,
+        so clients with TLS 1.2 could not connect. Add a suite such as TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256.
     {{- end }}
   {{- end }}
 {{- end }}

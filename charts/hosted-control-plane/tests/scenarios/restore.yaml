@@ -5,6 +5,6 @@ restore:
   cluster: demo
   credentialsSecret: store
   serviceAccountAnnotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/restore"}
-  caBundle: a certificate
+  caBundle: "-----BEGIN CERTIFICATE-----"
   extraEnv: [{name: HTTPS_PROXY, value: "http://proxy.example.com:3128"}]
 clusterName: demo

@@ -1,12 +1,12 @@
 //! Creates the client of a store from its URL and credentials.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, RetryConfig};
@@ -14,14 +14,10 @@ use supervisor_runtime::config::{Config, ConfigError, parse};
 use url::Url;
 
 use crate::store::StoreUrl;
+use crate::store::credentials::{self, Setting, without_credentials};
 use crate::store::http_client::Client;
 use crate::store::open_error::OpenError;
 use crate::store::store_url::{Location, Provider};
-
-/// Largest credential, in bytes. A Google service account key has about 2 KiB.
-const MAX_CREDENTIAL_SIZE: u64 = 64 * 1024;
-/// No provider issues a shorter secret.
-const MIN_SECRET_LENGTH: usize = 8;
 
 /// How to reach a store.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,12 +57,15 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Open
         Location::Bucket { provider, bucket, prefix, options } => (provider, bucket, prefix, options),
     };
 
-    let credentials = config.credentials.as_deref().map(read_credentials).transpose()?.unwrap_or_default();
-    let mut settings = credentials.clone();
+    // Later settings override earlier ones.
+    let mut settings = from_environment(*provider)?;
+    if let Some(directory) = &config.credentials {
+        settings.extend(credentials::from_directory(directory)?);
+    }
     for (name, value) in options {
         // `AWS_ENDPOINT_URL_S3` would otherwise take precedence over the URL.
         let name = if *provider == Provider::S3 && name == "endpoint" { "aws_endpoint_url_s3" } else { name };
-        settings.push((name.to_owned(), value.clone()));
+        settings.push(Setting { name: name.to_owned(), value: value.clone() });
     }
 
     let client = Client::new(config.ca_file.as_deref())?;
@@ -76,9 +75,9 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Open
     macro_rules! configure {
         ($builder:expr) => {{
             let mut builder = $builder.with_http_connector(client).with_retry(retry);
-            for (name, value) in settings {
-                let key =
-                    name.to_ascii_lowercase().parse().map_err(|_| OpenError::UnknownCredential(name))?;
+            for Setting { name, value } in &settings {
+                let key = name.to_ascii_lowercase().parse();
+                let key = key.map_err(|_| OpenError::UnknownCredential(name.clone()))?;
                 builder = builder.with_config(key, value);
             }
             builder
@@ -89,40 +88,37 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Open
     let store = match provider {
         Provider::S3 => {
             // Objects are deleted one at a time, and some servers lack `DeleteObjects`.
-            let builder = configure!(AmazonS3Builder::from_env()).with_disable_bulk_delete(true);
+            let builder = configure!(AmazonS3Builder::new()).with_disable_bulk_delete(true);
             with_s3_bucket(builder, bucket)?.build().map(|store| prefixed(store, prefix))
         }
         Provider::Google => {
-            let builder = configure!(GoogleCloudStorageBuilder::from_env());
+            let builder = configure!(GoogleCloudStorageBuilder::new());
             builder.with_bucket_name(bucket).build().map(|store| prefixed(store, prefix))
         }
         Provider::Azure => {
-            let builder = configure!(MicrosoftAzureBuilder::from_env());
+            let builder = configure!(MicrosoftAzureBuilder::new());
             builder.with_container_name(bucket).build().map(|store| prefixed(store, prefix))
         }
     };
-    store.map_err(|error| OpenError::Provider(without_credentials(error.to_string(), credentials)))
+    store.map_err(|error| OpenError::Provider(without_credentials(error.to_string(), &settings)))
 }
 
 fn prefixed(store: impl ObjectStore, prefix: &str) -> Arc<dyn ObjectStore> {
     Arc::new(PrefixStore::new(store, prefix))
 }
 
-/// Replaces each credential in `message` with its name. `object_store` quotes one that it cannot use, such
-/// as a key that was given in the place of its path.
-fn without_credentials(mut message: String, from_files: Vec<(String, String)>) -> String {
-    let variables =
-        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    for (name, value) in from_files.into_iter().chain(variables) {
-        let is_credential = ["KEY", "SECRET", "TOKEN", "CREDENTIALS", "SERVICE_ACCOUNT"]
-            .iter()
-            .any(|word| name.to_ascii_uppercase().contains(word));
-        // A short value would also match parts of the message.
-        if is_credential && value.len() >= MIN_SECRET_LENGTH {
-            message = message.replace(&value, &format!("the value of {name}"));
+/// Returns the provider's settings among this process's variables.
+fn from_environment(provider: Provider) -> Result<Vec<Setting>, OpenError> {
+    let variables = std::env::vars_os()
+        .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()));
+    credentials::from_variables(provider, variables, |variable| {
+        let name = variable.to_ascii_lowercase();
+        match provider {
+            Provider::S3 => name.parse::<AmazonS3ConfigKey>().is_ok(),
+            Provider::Google => name.parse::<GoogleConfigKey>().is_ok(),
+            Provider::Azure => name.parse::<AzureConfigKey>().is_ok(),
         }
-    }
-    message
+    })
 }
 
 /// Sets the bucket, and adds it to a custom endpoint if necessary. For virtual-hosted requests,
@@ -151,34 +147,6 @@ fn virtual_host(endpoint: &str, bucket: &str) -> Option<String> {
     let host = [&label, domain.strip_prefix(&label).unwrap_or(domain)].concat();
     url.set_host(Some(&host)).ok()?;
     Some(url.as_str().trim_end_matches('/').to_owned())
-}
-
-/// Returns the name and content of each file.
-fn read_credentials(directory: &Path) -> Result<Vec<(String, String)>, OpenError> {
-    let unreadable = |error| OpenError::ListCredentials(directory.to_owned(), error);
-    let mut credentials = Vec::new();
-    for entry in std::fs::read_dir(directory).map_err(unreadable)? {
-        let entry = entry.map_err(unreadable)?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        // The kubelet keeps the versions of a Secret in hidden directories.
-        if name.starts_with('.') {
-            continue;
-        }
-
-        let content = base_fs::read_limited(&entry.path(), MAX_CREDENTIAL_SIZE)?;
-        let value = String::from_utf8_lossy(&content).trim().to_owned();
-        // All credentials but Google's JSON key are sent in HTTP headers.
-        let is_well_formed = value.starts_with('{') || value.chars().all(|it| it.is_ascii_graphic());
-        if value.is_empty() || !is_well_formed {
-            return Err(OpenError::MalformedCredential(entry.path()));
-        }
-        credentials.push((name, value));
-    }
-
-    if credentials.is_empty() {
-        return Err(OpenError::NoCredentials(directory.to_owned()));
-    }
-    Ok(credentials)
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl RequestFault {
             Self::Untrusted => "provide the CA of that certificate",
             Self::NoCredentials => {
                 "set credentialsSecret or workload identity, or give the command --credentials or \
-                 variables such as AWS_ACCESS_KEY_ID"
+                 variables such as AWS_ACCESS_KEY_ID; it does not read the profiles of a cloud's CLI"
             }
             Self::Denied => "check the credentials and their permissions",
             Self::NoBucket => "create the bucket, or correct the URL",

@@ -19,6 +19,8 @@ use crate::store::error::TransportError;
 use crate::store::open_error::OpenError;
 use crate::store::server_certificate::Verifier;
 
+/// A bundle of all public CAs has about 220 KiB.
+const MAX_CA_FILE_SIZE: u64 = 4 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest time without a byte of the response. It includes sending a part of 5 MiB. A download
 /// as a whole has no timeout, because a base can have any size.
@@ -32,8 +34,11 @@ impl Client {
     pub(crate) fn new(ca_file: Option<&Path>) -> Result<Self, OpenError> {
         let mut certificates = Vec::new();
         if let Some(path) = ca_file {
-            certificates = CertificateDer::pem_file_iter(path)
-                .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+            let pem = base_fs::lossy_text(&base_fs::read_limited(path, MAX_CA_FILE_SIZE)?);
+            // A bundle that was pasted from YAML may be indented.
+            let lines: Vec<&str> = pem.lines().map(str::trim).collect();
+            certificates = CertificateDer::pem_slice_iter(lines.join("\n").as_bytes())
+                .collect::<Result<Vec<_>, _>>()
                 .map_err(|error| OpenError::ReadCaFile(path.to_owned(), error.into()))?;
             if certificates.is_empty() {
                 return Err(OpenError::EmptyCaFile(path.to_owned()));

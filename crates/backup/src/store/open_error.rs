@@ -15,9 +15,9 @@ pub(crate) enum OpenError {
     #[error("cannot read the credentials in {}", .0.display())]
     ListCredentials(PathBuf, #[source] io::Error),
     #[error(transparent)]
-    ReadCredential(#[from] FileError),
-    #[error("{} must contain one line without spaces", .0.display())]
-    MalformedCredential(PathBuf),
+    ReadFile(#[from] FileError),
+    #[error("{origin} {problem}")]
+    MalformedCredential { origin: String, problem: &'static str },
     #[error("{} contains no credentials", .0.display())]
     NoCredentials(PathBuf),
     #[error("{0} is not a credential of this provider; rename or remove it")]

@@ -105,7 +105,8 @@ impl Location {
             return Err("write SCHEME://BUCKET/PREFIX?endpoint=URL, without credentials".to_owned());
         }
 
-        let bucket = url.host_str().ok_or("the bucket is missing")?.to_owned();
+        let bucket = url.host_str().ok_or("the bucket is missing")?;
+        let bucket = check_name(bucket).map_err(|problem| format!("the bucket {problem}"))?;
         let prefix =
             object_store::path::Path::from_url_path(url.path()).map_err(|error| error.to_string())?;
         let options = parse_options(provider, url)?;
@@ -134,21 +135,41 @@ fn parse_options(provider: Provider, url: &Url) -> Result<Vec<(String, String)>,
     Ok(options.into_iter().collect())
 }
 
-/// Checks the value of the option `name`. An endpoint is returned without a slash at its end.
+/// Checks the value of the option `name`.
 fn parse_value(name: &str, text: String) -> Result<String, String> {
-    if matches!(name, "endpoint" | "base_url") {
-        return match Url::parse(&text) {
-            Ok(url) if matches!(url.scheme(), "http" | "https") && !text.contains(['@', '?', '#']) => {
-                Ok(url.as_str().trim_end_matches('/').to_owned())
-            }
-            _ => Err(format!("{name} must be an http:// or https:// URL without credentials or a query")),
-        };
-    }
+    let checked = match name {
+        "endpoint" | "base_url" => check_endpoint(&text),
+        "region" | "account_name" => check_name(&text),
+        _ if is_made_of(&text, "-_.:/") => Ok(text),
+        _ => Err("has an empty or invalid value; write NAME=VALUE&NAME=VALUE"),
+    };
+    checked.map_err(|problem| format!("{name} {problem}"))
+}
 
-    if text.is_empty() || !text.chars().all(|it| it.is_ascii_alphanumeric() || "-_.:/".contains(it)) {
-        return Err(format!("{name} has an empty or invalid value; write NAME=VALUE&NAME=VALUE"));
+/// Returns an endpoint without a slash at its end, or what it must be.
+pub(super) fn check_endpoint(text: &str) -> Result<String, &'static str> {
+    match Url::parse(text) {
+        Ok(url) if matches!(url.scheme(), "http" | "https") && !text.contains(['@', '?', '#']) => {
+            let endpoint = url.as_str().trim_end_matches('/');
+            // The HTTP client takes fewer characters than a URL may have.
+            endpoint.parse::<http::Uri>().map(|_| endpoint.to_owned()).map_err(|_| "is not a valid URL")
+        }
+        _ => Err("must be an http:// or https:// URL without credentials or a query"),
     }
-    Ok(text)
+}
+
+/// Checks a name that becomes a part of a host name.
+pub(super) fn check_name(text: &str) -> Result<String, &'static str> {
+    if is_made_of(text, "-_.") {
+        Ok(text.to_owned())
+    } else {
+        Err("must have only letters, digits, `-`, `_` and `.`")
+    }
+}
+
+/// Whether `text` has at least one character, and only letters, digits and `others`.
+fn is_made_of(text: &str, others: &str) -> bool {
+    !text.is_empty() && text.chars().all(|it| it.is_ascii_alphanumeric() || others.contains(it))
 }
 
 impl fmt::Display for StoreUrl {

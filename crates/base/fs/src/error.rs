@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::text::shell_quote;
+
 /// A file could not be read, written or locked.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the fields")]
@@ -34,7 +36,7 @@ pub enum FileError {
         "{} is accessible to other users (mode {mode:04o}); if no other user has read it, run: \
          chmod {wanted:o} {}",
         path.display(),
-        path.display()
+        shell_quote(path)
     )]
     Exposed {
         path: PathBuf,

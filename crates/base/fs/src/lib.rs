@@ -11,6 +11,7 @@ mod mounts;
 mod read;
 mod staging;
 mod swap;
+mod text;
 mod watch;
 mod write;
 
@@ -21,6 +22,7 @@ pub use lock::FileLock;
 pub use mounts::is_on_root_mount;
 pub use read::{ensure_private, read_limited, read_mounted_secret, read_private};
 pub use swap::{create_directory_once, replace_directory};
+pub use text::{NotText, lossy_text, shell_quote, text};
 pub use watch::{FileChanges, watch_files};
 pub use write::{
     copy_private, create_private_directory, prepare_volume_directory, remove_file, write_private,

@@ -33,7 +33,8 @@ impl PortForward {
         let listed = request(&action, access.timeout, pods.list(&selected)).await?;
         let Some(pod) = listed.items.iter().find(|pod| pod.is_in_service()) else {
             let release = &access.release;
-            bail!("no {component} of {release} is ready; run `pilothouse status --release {release}`");
+            let flags = format!("-n {} --release {release}{}", management.namespace, access.cluster_flags());
+            bail!("no {component} of {release} is ready; run `pilothouse status {flags}`");
         };
         let name = pod.name_any();
         let port = client_port(pod).unwrap_or(default_port);

@@ -425,7 +425,7 @@ pub(crate) enum BackupCommand {
 #[derive(Debug, Args)]
 struct PointInTime {
     /// Restore the state at this time, such as 2026-12-24T18:30:00Z [default: the latest state]
-    #[arg(long, value_name = "TIME", value_parser = backup::restore::parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = supervisor_runtime::config::parse_time)]
     time: Option<time::OffsetDateTime>,
     /// Restore the state at this etcd revision
     #[arg(long, value_name = "NUMBER", conflicts_with = "time")]

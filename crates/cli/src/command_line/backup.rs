@@ -28,7 +28,11 @@ pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<
             }
             None => respond(signals, plane.target()?.ask_backup(Request::Verify)).await,
         },
-        BackupCommand::Create(plane) => respond(signals, plane.target()?.ask_backup(Request::Create)).await,
+        BackupCommand::Create(plane) => {
+            let target = plane.target()?;
+            base_telemetry::print_stderr("Asking etcd-backup to store a base, and to read it back.");
+            respond(signals, target.ask_backup(Request::Create)).await
+        }
         // `interruptible` would drop the drill, which has to stop its processes and remove its
         // files.
         BackupCommand::Drill(arguments) => match arguments.drill()?.run(signals.stop_requested()).await? {
@@ -40,7 +44,7 @@ pub(super) async fn backup(command: BackupCommand, signals: &Signals) -> Result<
 
 pub(super) async fn restore(arguments: RestoreArguments, signals: &Signals) -> Result<u8> {
     let request = arguments.request();
-    let target = arguments.plane.target()?;
+    let target = arguments.plane.target()?.pinned().await?;
     // A closed stdout must not abort the restore, so write errors are ignored.
     let print = |text: &str| drop(print_line(text));
 

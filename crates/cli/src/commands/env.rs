@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use base_fs::{create_private_directory, write_private};
+use base_fs::{create_private_directory, shell_quote, write_private};
 use base_names::{Component, ReleaseObjects};
 use base_telemetry::print_stderr;
 use pki_certificates::identities::Person;
@@ -12,7 +12,7 @@ use pki_certificates::sha256_hex;
 use tokio::net::TcpStream;
 
 use crate::commands::target::{Target, management_kubectl};
-use crate::local::{read_manifest, shell_exports, shell_quote, state_root};
+use crate::local::{read_manifest, shell_exports, state_root};
 use crate::status::{Access, KubeconfigSource};
 use crate::terminal::report_expiry;
 

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use base_fs::shell_quote;
 use base_names::Component;
 use time::OffsetDateTime;
 use verdict::{ControlPlaneStatus, component_of_pod};
@@ -11,9 +12,7 @@ use verdict::{ControlPlaneStatus, component_of_pod};
 use crate::access::{AdminKubeconfig, Administrator};
 use crate::backup::{Request, Response, ask_hosted, ask_local};
 use crate::diagnose::{Archive, collect_hosted, collect_local};
-use crate::local::{
-    ClusterName, Plan, StatePaths, authority_client, control_plane_status, read_manifest, shell_quote,
-};
+use crate::local::{ClusterName, Plan, StatePaths, authority_client, control_plane_status, read_manifest};
 use crate::status::{Access, Connection, HostedControlPlane};
 
 /// The timeout of each request to a local API server.
@@ -64,13 +63,21 @@ impl Target {
         match self {
             Self::Local(paths, _) => paths.command(action),
             Self::Hosted(access) => format!(
-                "pilothouse {action} --release {}{}{}{}",
+                "pilothouse {action} --release {}{}{}",
                 access.release,
                 flag("--namespace", access.namespace.as_ref().map(ToString::to_string)),
-                flag("--kubeconfig", access.kubeconfig.as_ref()),
-                flag("--context", access.context.as_ref()),
+                access.cluster_flags(),
             ),
         }
+    }
+
+    /// Returns a target whose [`Self::command`] still selects this control plane after the user has switched
+    /// to another context or directory.
+    pub(crate) async fn pinned(self) -> Result<Self> {
+        Ok(match self {
+            Self::Hosted(access) => Self::Hosted(Box::pin(access.pinned()).await?),
+            local @ Self::Local(..) => local,
+        })
     }
 
     /// Prepares to read the status. Sends no request.

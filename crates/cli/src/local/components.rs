@@ -1,7 +1,7 @@
 //! Checks that all binaries exist, are executable and have supported, matching versions.
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -19,7 +19,9 @@ const UPSTREAM_REMEDY: &str = "--components needs supported versions of etcd, ku
     kube-controller-manager and kube-scheduler; download them with `up --kubernetes VERSION`, or build them \
     with `cargo xtask components`";
 const CLOUD_REMEDY: &str = "set cloudControllerManager.command to the path of the binary";
-const SUPERVISOR_REMEDY: &str = "put it in the same directory as pilothouse, or set --supervisors";
+const SUPERVISOR_REMEDY: &str = "install all binaries with `cargo install --git URL --locked --features up \
+    pilothouse`, where URL is that of the Pilothouse repository; or keep all files of a release's archive in one \
+    directory, or set --supervisors";
 
 /// Checks the upstream binaries. Returns the version of kube-apiserver, including the older version
 /// that it is configured to emulate.
@@ -63,9 +65,26 @@ pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVe
     Ok(expected.emulating(settings.config().emulated_version())?)
 }
 
-/// Checks that the Pilothouse binaries of all planned instances exist.
-pub(crate) fn check_supervisors(plan: &Plan) -> Result<()> {
-    plan.instances.iter().try_for_each(|instance| check_executable(&instance.program, SUPERVISOR_REMEDY))
+/// Finds the Pilothouse binary of each planned instance.
+pub(crate) fn find_supervisors(plan: &mut Plan) -> Result<()> {
+    for instance in &mut plan.instances {
+        instance.program = find_supervisor(&instance.program)?;
+    }
+    Ok(())
+}
+
+/// Checks that `directory` has Pilothouse binaries at all, which is known before a download and a plan.
+pub(crate) fn check_installation(directory: &Path) -> Result<()> {
+    find_supervisor(&directory.join(Component::KubeApiserver.supervisor())).map(drop)
+}
+
+/// Returns `path`, or the binary that `cargo install` has put next to it under a prefix.
+fn find_supervisor(path: &Path) -> Result<PathBuf> {
+    let installed =
+        path.with_file_name(format!("pilothouse-{}", path.file_name().unwrap_or_default().display()));
+    let found = if installed.exists() { installed } else { path.to_owned() };
+    check_executable(&found, SUPERVISOR_REMEDY)?;
+    Ok(found)
 }
 
 pub(crate) fn check_executable(path: &Path, remedy: &'static str) -> Result<()> {

@@ -188,7 +188,7 @@ impl Drill {
         let mut plan = Plan::new(&manifest, paths, &self.supervisors);
         plan.instances.retain(|it| matches!(it.component, Component::CertificateAuthority | Component::Etcd));
 
-        components::check_supervisors(&plan)?;
+        components::find_supervisors(&mut plan)?;
         for program in ["etcd", "etcdutl"] {
             components::check_executable(&self.components.join(program), "correct --components, or omit it")?;
         }

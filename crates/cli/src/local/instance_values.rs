@@ -181,6 +181,7 @@ fn compared_by_import(values: &Document, manifest: &Manifest) -> Document {
     compared.set("network.serviceSubnets", json!(config.network.service_subnets));
     compared.set("network.podSubnets", json!(config.network.pod_subnets));
     compared.set("network.dnsDomain", config.network.dns_domain.as_str());
+    compared.set("apiServer.jwtAuthenticators", config.api_server.jwt_authenticators.clone());
     compared.set("nodes.joinAddress", join_address.map(|it| it.to_string()));
     compared
 }

@@ -17,7 +17,7 @@ use supervisor_runtime::records::VersionRecord;
 
 use crate::download::{Download, Mirror, Release};
 use crate::local::cluster_name::ClusterName;
-use crate::local::components::{check_components, check_supervisors};
+use crate::local::components::{check_components, check_installation, find_supervisors};
 use crate::local::display::Display;
 use crate::local::log_files::log_to_state_directory;
 use crate::local::manifest::{FORMAT_VERSION, Manifest, Settings};
@@ -160,8 +160,8 @@ pub(crate) async fn prepare(request: UpRequest, display: &mut Display) -> Result
     leftovers::stop(&leftovers::find(&paths)?, &paths, |line| display.message(line)).await;
 
     let (mut manifest, ports) = manifest_with_ports(&directory, request.name, settings)?;
-    let plan = Plan::new(&manifest, &paths, &absolute(request.supervisors));
-    check_supervisors(&plan)?;
+    let mut plan = Plan::new(&manifest, &paths, &absolute(request.supervisors));
+    find_supervisors(&mut plan)?;
     port_check::all_free(&plan)?;
 
     log_to_state_directory(&manifest.settings.config().logging, &paths)?;
@@ -296,6 +296,7 @@ async fn select_or_download_binaries(
         release = release.with_etcd_of(parse(EMULATED, &emulated.to_string())?);
     }
 
+    check_installation(&request.supervisors)?;
     let download = Download {
         release,
         mirror: request.mirror.clone(),

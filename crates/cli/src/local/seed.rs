@@ -179,7 +179,7 @@ fn read_pki(directory: &Path) -> Result<BTreeMap<String, String>, FileError> {
     for name in PROVIDED_FILES {
         match base_fs::read_limited(&directory.join(name), MAX_PEM_BYTES) {
             Ok(content) => {
-                files.insert(name.to_owned(), String::from_utf8_lossy(&content).into_owned());
+                files.insert(name.to_owned(), base_fs::lossy_text(&content));
             }
             Err(error) if error.is_not_found() && directory.is_dir() => {}
             Err(error) => return Err(error),

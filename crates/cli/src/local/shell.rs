@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use base_fs::shell_quote;
+
 use crate::local::manifest::Manifest;
 use crate::local::paths::StatePaths;
 use crate::local::plan::proxy_url;
@@ -52,15 +54,4 @@ fn has_kubectl(components: &Path) -> bool {
     let mut search_path: Vec<PathBuf> = vec![components.to_owned()];
     search_path.extend(std::env::var_os("PATH").iter().flat_map(std::env::split_paths));
     search_path.iter().any(|directory| directory.join("kubectl").is_file())
-}
-
-/// Quotes a path for a POSIX shell, if it needs quoting.
-pub(crate) fn shell_quote(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-+@,".contains(character);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.into_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
 }

@@ -28,7 +28,6 @@ use super::content::{Content, Report};
 use super::instances::{Connection, Instances, is_busy, retry};
 use super::rules;
 use super::steps::Undo;
-use crate::backup::MAX_IDENTITY_SIZE;
 use crate::commands::Target;
 
 /// How long the last members get once enough have responded. A busy member says so after 3 s.
@@ -144,9 +143,8 @@ pub(super) async fn prepare(
     control_plane: &Target,
     request: &RestoreRequest,
 ) -> Result<Prepared> {
-    let identity_text = base_fs::read_mounted_secret(&request.identity_file, MAX_IDENTITY_SIZE)?;
+    let identity = backup::restore::read_identity(&request.identity_file)?;
     let wrong_identity = "cannot open the current keys; add an identity whose public key is in backup.recipients to the identity file";
-    let identity: Identity = String::from_utf8_lossy(&identity_text).parse().context(wrong_identity)?;
 
     let mut backup = connect_backup(instances).await?;
     let SyncedMembers { builder, states } = sync_members(instances).await?;

@@ -3,6 +3,7 @@
 mod access;
 mod control_plane;
 mod error;
+mod kubeconfig;
 mod proxy;
 mod statusz;
 

@@ -4,10 +4,11 @@ use std::net::IpAddr;
 
 use base_names::Component;
 use serde_json::{Value, json};
-use supervisor_flags::{ArgumentError, Launcher, check_extra_arguments};
+use supervisor_flags::{ArgumentError, CIPHER_FLAGS, Launcher, check_extra_arguments, with_ecdsa_suites};
+use supervisor_runtime::config::Document;
 
-use crate::ConfigMaps;
 use crate::setting::{Setting, items, text};
+use crate::{ConfigMaps, oidc};
 
 /// Largest YAML document that is parsed. Real documents have a few KiB.
 const MAX_DOCUMENT_BYTES: usize = 64 * 1024;
@@ -48,6 +49,7 @@ const NEED_A_FILE: [(&str, &str); 4] = [
     ("enable-admission-plugins", "EventRateLimit"),
     ("enable-admission-plugins", "ImagePolicyWebhook"),
 ];
+const MERGE_EVICTION: &str = "mergeDefaultEvictionSettings";
 /// Flags whose values start with a slash, but name no file.
 const NOT_FILES: [&str; 2] = ["authorization-always-allow-paths", "etcd-prefix"];
 
@@ -56,6 +58,8 @@ pub(crate) struct OldCluster {
     pub(crate) settings: Vec<Setting>,
     /// The Kubernetes version without its `v`, if it is known.
     pub(crate) version: Option<String>,
+    /// The `ClusterConfiguration`, or null.
+    pub(crate) configuration: Value,
 }
 
 /// Reads the ConfigMaps of kubeadm, the kubelet and kube-proxy.
@@ -81,25 +85,22 @@ pub(crate) fn read(maps: &ConfigMaps) -> OldCluster {
     found.extend(proxy_settings(&proxy, &cluster));
 
     let version = text(&cluster["kubernetesVersion"]).strip_prefix('v').map(str::to_owned);
-    OldCluster { settings: found, version }
+    OldCluster { settings: found, version, configuration: cluster }
 }
 
 /// Parses the YAML mapping under `key` in the ConfigMap `name`. If there is none, adds a lost setting
 /// to `found` and returns null.
 fn read_document(maps: &ConfigMaps, name: &str, key: &str, found: &mut Vec<Setting>) -> Value {
-    if let Some(yaml) = maps.get(name).and_then(|data| data.get(key))
-        && yaml.len() <= MAX_DOCUMENT_BYTES
-        && let Ok(document) = serde_saphyr::from_str::<Value>(yaml)
-        && document.is_object()
-    {
-        return document;
-    }
+    let cause = match maps.get(name).and_then(|data| data.get(key)) {
+        None => "is missing or unreadable".to_owned(),
+        Some(yaml) if yaml.len() > MAX_DOCUMENT_BYTES => "is too large".to_owned(),
+        Some(yaml) => match Document::parse(yaml, key) {
+            Ok(Document(keys)) => return keys.into(),
+            Err(error) => format!("is unreadable ({error})"),
+        },
+    };
 
-    found.push(Setting::lost(
-        name,
-        Value::Null,
-        "is missing or unreadable, so compare its settings yourself",
-    ));
+    found.push(Setting::lost(name, Value::Null, &format!("{cause}, so compare its settings yourself")));
     Value::Null
 }
 
@@ -151,10 +152,12 @@ fn is_remote(host: &str) -> bool {
     !["", "localhost", "127.0.0.1", "::1"].contains(&host)
 }
 
-/// The flags of the components. The issuers of ServiceAccount tokens have their own value.
+/// The flags of the components. The issuers of ServiceAccount tokens and OIDC have their own values.
 fn component_flags(cluster: &Value) -> Vec<Setting> {
     let mut found = Vec::new();
     let mut issuers = Vec::new();
+    let authenticator = oidc::authenticator(&extra_arguments(&cluster["apiServer"]["extraArgs"]));
+
     for (component, list, section) in [
         (Component::KubeApiserver, "apiServer.extraArgs", &cluster["apiServer"]),
         (Component::KubeControllerManager, "controllerManager.extraArgs", &cluster["controllerManager"]),
@@ -164,6 +167,10 @@ fn component_flags(cluster: &Value) -> Vec<Setting> {
         for (flag, value) in extra_arguments(&section["extraArgs"]) {
             match flag {
                 "service-account-issuer" => issuers.push(value.to_owned()),
+                _ if authenticator.is_some() && oidc::CONVERTED_FLAGS.contains(&flag) => {}
+                _ if CIPHER_FLAGS.contains(&flag) => {
+                    found.push(Setting::flag(list, flag, &with_ecdsa_suites(value), None));
+                }
                 _ if is_implied(component, flag, value, cluster) => {}
                 _ => found.push(Setting::flag(list, flag, value, obstacle(component, flag, value))),
             }
@@ -174,11 +181,12 @@ fn component_flags(cluster: &Value) -> Vec<Setting> {
         issuers.push(format!("https://kubernetes.default.svc.{}", dns_domain(cluster)));
     }
     found.extend(issuers.iter().map(|it| Setting::item("apiServer.serviceAccountIssuers", it)));
+    found.extend(authenticator.map(Setting::authenticator));
     found
 }
 
 /// The name and the value of each flag in an `extraArgs`. v1beta4 has a list, and v1beta3 has a map.
-fn extra_arguments(arguments: &Value) -> Vec<(&str, &str)> {
+pub(crate) fn extra_arguments(arguments: &Value) -> Vec<(&str, &str)> {
     match arguments {
         Value::Array(list) => list.iter().map(|flag| (text(&flag["name"]), text(&flag["value"]))).collect(),
         Value::Object(map) => map.iter().map(|(name, value)| (name.as_str(), text(value))).collect(),
@@ -239,6 +247,9 @@ fn obstacle(component: Component, flag: &str, value: &str) -> Option<String> {
     if flag == "listen-metrics-urls" {
         return Some("set etcd.metricsPort instead".to_owned());
     }
+    if flag == "oidc-ca-file" {
+        return Some("put the file's text into issuer.certificateAuthority of the authenticator".to_owned());
+    }
 
     match check_extra_arguments(component, &[format!("--{flag}={value}")], Launcher::Chart) {
         Err(ArgumentError::Reserved { reservation, .. }) => Some(reservation.explain(Launcher::Chart)),
@@ -290,6 +301,12 @@ fn kubelet_settings(kubelet: &Value, cluster: &Value) -> Vec<Setting> {
         if !is_unset_duration(&path, &old) {
             found.push(Setting::field("nodes.kubeletConfiguration", &path, old));
         }
+    }
+
+    // By the kubelet's default, one threshold turns the others off. Our default would turn them on again.
+    let has_thresholds = kubelet["evictionHard"].as_object().is_some_and(|it| !it.is_empty());
+    if has_thresholds && kubelet[MERGE_EVICTION].is_null() {
+        found.push(Setting::field("nodes.kubeletConfiguration", &[MERGE_EVICTION.to_owned()], false.into()));
     }
     found
 }

@@ -4,7 +4,9 @@
 //! [`values_file`] serves the operator before the migration. [`check_snapshot`] repeats the
 //! comparison before etcd serves the data.
 
+mod differences;
 mod kubeadm;
+mod oidc;
 mod report;
 mod setting;
 mod snapshot;

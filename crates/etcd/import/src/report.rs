@@ -5,9 +5,9 @@ use supervisor_flags::{KubernetesVersion, VersionError};
 use supervisor_runtime::config::{Config, ConfigError, Document};
 
 use crate::setting::{Setting, items, keeping_values, text};
-use crate::{ConfigMaps, kubeadm};
+use crate::{ConfigMaps, differences, kubeadm};
 
-/// The one change that every import makes.
+/// The change that needs a step on every node.
 pub(crate) const SERVING_CERTIFICATES: &str =
     "Nodes that join or upgrade get serverTLSBootstrap: true, because the API servers verify kubelets.";
 
@@ -20,25 +20,32 @@ pub enum InputError {
          get configmap kubeadm-config kubelet-config kube-proxy --ignore-not-found -o yaml`"
     )]
     NotKubeadm,
+    /// The input is not YAML or JSON.
+    #[error(transparent)]
+    Syntax(#[from] ConfigError),
     /// Pilothouse does not run the cluster's Kubernetes version.
     #[error("cannot keep the kubernetesVersion in the ConfigMap kubeadm-config; run `kubeadm upgrade` first")]
     Version(#[from] VersionError),
 }
 
-/// Returns a values file for the chart. `list` is kubectl's YAML or JSON list of ConfigMaps.
-/// Comments name the settings that the values do not keep.
-pub fn values_file(list: &str) -> Result<String, InputError> {
-    let maps = parse_config_maps(list)?;
-    let kubeadm::OldCluster { mut settings, version } = kubeadm::read(&maps);
+/// Returns a values file for the chart. `list` is kubectl's YAML or JSON list of ConfigMaps,
+/// and errors call it `source`. Comments name the settings and the defaults that the values do not keep.
+pub fn values_file(list: &str, source: &str) -> Result<String, InputError> {
+    let maps = parse_config_maps(list, source)?;
+    let kubeadm::OldCluster { mut settings, version, configuration } = kubeadm::read(&maps);
     set_aside_rejected(&mut settings);
     let mut values = keeping_values(&settings);
 
     let changes: Vec<_> = settings.iter().filter_map(|it| it.change(&values)).collect();
-    let mut lines = vec![format!("# {SERVING_CERTIFICATES}")];
+    let mut lines = Vec::new();
     if !changes.is_empty() {
         lines.push("# Keep these settings yourself, or add import/NAME to acceptedChanges:".to_owned());
         lines.extend(changes.iter().map(|change| format!("# - {change}")));
     }
+
+    lines.push("# These defaults differ from the old cluster, and need no consent:".to_owned());
+    lines.push(format!("# - {SERVING_CERTIFICATES}"));
+    lines.extend(differences::describe(&configuration).iter().map(|change| format!("# - {change}")));
 
     values["import"] = json!({"secretName": "kubeadm-pki", "awaitSnapshot": true});
     // The old cluster's own add-ons are in the snapshot, and keep running.
@@ -61,14 +68,15 @@ pub fn values_file(list: &str) -> Result<String, InputError> {
     Ok(lines.join("\n"))
 }
 
-/// Reads kubectl's list. Items without data are skipped.
-fn parse_config_maps(list: &str) -> Result<ConfigMaps, InputError> {
-    let parsed: Value = serde_saphyr::from_str(list).map_err(|_| InputError::NotKubeadm)?;
-
+/// Reads kubectl's list, or single ConfigMaps in one or more documents. Items without data are skipped.
+fn parse_config_maps(list: &str, source: &str) -> Result<ConfigMaps, InputError> {
     let mut maps = ConfigMaps::new();
-    for item in items(&parsed["items"]) {
-        if let Ok(data) = serde_json::from_value(item["data"].clone()) {
-            maps.insert(text(&item["metadata"]["name"]).to_owned(), data);
+    for Document(keys) in Document::parse_each(list, source)? {
+        let document = Value::Object(keys);
+        for item in items(&document["items"]).iter().chain([&document]) {
+            if let Ok(data) = serde_json::from_value(item["data"].clone()) {
+                maps.insert(text(&item["metadata"]["name"]).to_owned(), data);
+            }
         }
     }
 

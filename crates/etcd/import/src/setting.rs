@@ -25,6 +25,8 @@ pub(crate) enum Kind {
     /// The list must have a flag of this name. The values are not compared: they can be private, so
     /// etcd's supervisor, which checks the snapshot, does not get them.
     Flag,
+    /// The list must have an authenticator that keeps the users' names.
+    Authenticator,
     /// No value corresponds to the setting.
     Lost,
 }
@@ -44,6 +46,10 @@ impl Setting {
     pub(crate) fn flag(list: &str, flag: &str, value: &str, obstacle: Option<String>) -> Self {
         let name = printable(&format!("{list}.{flag}"));
         Self { name, kind: Kind::Flag, obstacle, ..Self::item(list, &format!("--{flag}={value}")) }
+    }
+
+    pub(crate) fn authenticator(old: Value) -> Self {
+        Self { kind: Kind::Authenticator, ..Self::field("apiServer.jwtAuthenticators", &[], old) }
     }
 
     /// A setting that no value can keep. `old` is null if the old value is unknown.
@@ -74,6 +80,9 @@ impl Setting {
             (Some(obstacle), _) => format!("{name} would lose {old} ({obstacle})"),
             (None, Kind::Field) if new.is_null() => format!("{name} would change from {old} to the default"),
             (None, Kind::Field) => format!("{name} would change from {old} to {new}"),
+            (None, Kind::Authenticator) => {
+                format!("{name} would rename or lose the users and groups of {old}")
+            }
             (None, _) => format!("{name} would lose {old}"),
         };
         Some(printable(&description))
@@ -84,9 +93,26 @@ impl Setting {
             Kind::Field => *new == self.old,
             Kind::Item => items(new).contains(&self.old),
             Kind::Flag => items(new).iter().any(|it| flag_name(it) == flag_name(&self.old)),
+            Kind::Authenticator => items(new).iter().any(|it| keeps_users(&self.old, it)),
             Kind::Lost => false,
         }
     }
+}
+
+/// Whether the authenticator `new` admits the users of `old` under the same conditions and names.
+fn keeps_users(old: &Value, new: &Value) -> bool {
+    let is_same =
+        |pointer: &str| old.pointer(pointer).map_or("", text) == new.pointer(pointer).map_or("", text);
+    let is_included = |pointer: &str| {
+        let list = |it: &Value| it.pointer(pointer).and_then(Value::as_array).cloned().unwrap_or_default();
+        list(old).iter().all(|item| list(new).contains(item))
+    };
+
+    let names = ["username/claim", "username/prefix", "groups/claim", "groups/prefix"];
+    is_same("/issuer/url")
+        && names.iter().all(|name| is_same(&format!("/claimMappings/{name}")))
+        && is_included("/issuer/audiences")
+        && is_included("/claimValidationRules")
 }
 
 /// Returns `--name` for the argument `--name=value`.

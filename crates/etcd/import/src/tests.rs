@@ -43,7 +43,11 @@ impl Old {
             (name, [b"k8s\0".to_vec(), Envelope { object }.encode_to_vec()].concat())
         });
         let items = maps.map(|(name, key, text)| json!({"metadata": {"name": name}, "data": {key: text}}));
-        Self { key, stored: stored.into(), file: values_file(&json!({"items": items}).to_string()).unwrap() }
+        Self {
+            key,
+            stored: stored.into(),
+            file: values_file(&json!({"items": items}).to_string(), "list").unwrap(),
+        }
     }
 
     fn values(&self) -> Value {
@@ -109,7 +113,7 @@ fn a_rejection_with_many_changes_fits_into_a_response() {
     let fields: Value = (0..500).map(|number| (format!("field{number}"), "\"".repeat(30))).collect();
     let kubelet = json!({"evictionHard": fields}).to_string();
     let error = Old::new(PLAIN, &kubelet, "{}").check(&json!({})).unwrap_err().to_string();
-    assert!(error.contains("504 in total") && json!(error).to_string().len() < 15 * 1024, "{error}");
+    assert!(error.contains("505 in total") && json!(error).to_string().len() < 15 * 1024, "{error}");
 }
 
 #[test]
@@ -143,7 +147,7 @@ fn a_reserved_flag_is_lost_only_if_it_differs_from_the_default() {
         for (value, is_lost) in [(same, false), (other, true)] {
             let old =
                 Old::new(&format!("{PLAIN}\n{section}: {{extraArgs: {{{flag}: '{value}'}}}}"), "{}", "{}");
-            assert_eq!(old.file.contains(flag), is_lost, "{}", old.file);
+            assert_eq!(old.file.contains(&format!("extraArgs.{flag}")), is_lost, "{}", old.file);
             assert_eq!(old.check(&old.values()).is_err(), is_lost, "{flag}={value}");
         }
     }
@@ -157,6 +161,94 @@ fn a_url_path_is_not_taken_for_a_file() {
         values["scheduler"]["extraArgs"],
         json!(["--authorization-always-allow-paths=/healthz,/metrics"])
     );
+}
+
+fn with_api_server_flags(flags: &str) -> Old {
+    Old::new(&format!("{PLAIN}\napiServer: {{extraArgs: {{{flags}}}}}"), "{}", "{}")
+}
+
+#[test]
+fn users_and_groups_keep_their_names() {
+    let provider = "oidc-issuer-url: 'https://a.example', oidc-client-id: shop";
+    for (flags, expected) in [
+        ("", json!({"username": {"claim": "sub", "prefix": "https://a.example#"}})),
+        ("oidc-username-claim: email", json!({"username": {"claim": "email", "prefix": ""}})),
+        (
+            "oidc-username-prefix: '-', oidc-groups-claim: teams, oidc-required-claim: a=b",
+            json!({"username": {"claim": "sub", "prefix": ""}, "groups": {"claim": "teams", "prefix": ""}}),
+        ),
+    ] {
+        let old = with_api_server_flags(&format!("{provider}, {flags}"));
+        let mut values = old.values();
+        assert_eq!(values["apiServer"]["jwtAuthenticators"][0]["claimMappings"], expected);
+        old.check(&values).unwrap();
+
+        values["apiServer"]["jwtAuthenticators"][0]["claimMappings"]["username"]["prefix"] = "oidc:".into();
+        assert!(old.check(&values).unwrap_err().to_string().contains("would rename"));
+    }
+}
+
+#[test]
+fn a_cipher_list_gets_suites_for_our_certificates_or_is_named() {
+    let old = with_api_server_flags("tls-cipher-suites: TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256");
+    let flag =
+        "--tls-cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
+    assert_eq!(old.values()["apiServer"]["extraArgs"], json!([flag]));
+
+    let old = with_api_server_flags("tls-cipher-suites: TLS_RSA_WITH_AES_128_GCM_SHA256");
+    assert!(
+        old.values()["apiServer"]["extraArgs"].is_null() && old.file.contains("only suites for RSA keys")
+    );
+}
+
+/// Another test compares that page with the manifests of kubeadm.
+#[test]
+fn every_flag_that_differs_from_kubeadm_is_kept_or_named() {
+    // The values keep the first four. The others accompany a named flag, or no client or node notices them.
+    #[rustfmt::skip]
+    let exempt = [
+        "--service-account-issuer", "--service-cluster-ip-range", "--allocate-node-cidrs", "--cluster-cidr",
+        "--kubelet-certificate-authority", "--encryption-provider-config-automatic-reload",
+        "--shutdown-watch-termination-grace-period", "--bind-address", "--tls-cert-file", "--tls-private-key-file",
+        "--listen-client-http-urls", "--enable-grpc-gateway", "--peer-skip-client-san-verification",
+        "--listen-metrics-urls",
+    ];
+    let printed = Old::new(PLAIN, "{}", "{}").file;
+    let page = include_str!("../../../../docs/reference/kubeadm-differences.md");
+
+    let mut checked = 0;
+    for row in page
+        .lines()
+        .filter(|line| line.starts_with("| `"))
+        .map(|line| line.split('|').collect::<Vec<_>>())
+        .filter(|row| row.len() == 7)
+    {
+        let flags = |column: usize| row[column].split('`').filter(|it| it.starts_with("--"));
+        for flag in flags(2).chain(flags(5)) {
+            let name = flag.split('=').next().unwrap();
+            // Where a flag is the way back, both values are printed.
+            let expected = if flags(5).count() > 0 && name != "--feature-gates" { flag } else { name };
+            assert!(exempt.contains(&name) || printed.contains(expected), "{flag}\n{printed}");
+            checked += 1;
+        }
+    }
+    assert!(checked > 40, "{checked}");
+
+    let chosen = with_api_server_flags(
+        "enable-aggregator-routing: 'false', enable-admission-plugins: AlwaysPullImages",
+    );
+    assert!(
+        !chosen.file.contains("--enable-aggregator-routing=true") && chosen.file.contains("NodeRestriction")
+    );
+}
+
+#[test]
+fn single_config_maps_are_read_and_a_syntax_error_has_its_line() {
+    let single = format!("metadata: {{name: kubeadm-config}}\ndata: {{ClusterConfiguration: '{PLAIN}'}}\n");
+    assert!(values_file(&format!("---\n{single}---\n"), "list").unwrap().contains("10.96.0.0/12"));
+
+    let error = values_file(&format!("{single}a: b: c"), "list").unwrap_err().to_string();
+    assert!(error.starts_with("list: invalid YAML") && error.contains("line 3"), "{error}");
 }
 
 proptest! {

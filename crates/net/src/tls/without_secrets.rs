@@ -33,6 +33,8 @@ impl From<pem::Error> for MalformedPem {
 enum CredentialError {
     #[error("the login plugin {plugin} has failed with {status}{stderr}")]
     PluginFailed { plugin: String, status: std::process::ExitStatus, stderr: String },
+    #[error("cannot run the login plugin {plugin}: {cause}; {hint}")]
+    PluginMissing { plugin: String, cause: std::io::Error, hint: String },
     #[error("the login plugin {0} has printed no valid credential")]
     PluginOutput(String),
     #[error("the client certificate or its key is invalid")]
@@ -71,6 +73,12 @@ fn login_error(error: AuthError, user: &AuthInfo) -> tower::BoxError {
                 text => format!(": {text}"),
             };
             CredentialError::PluginFailed { plugin, status: out.status, stderr }.into()
+        }
+        AuthError::AuthExecStart(cause) => {
+            let hint = user.exec.as_ref().and_then(|exec| exec.install_hint.as_deref());
+            let hint =
+                hint.unwrap_or("install it, or correct its command in the kubeconfig").trim().to_owned();
+            CredentialError::PluginMissing { plugin, cause, hint }.into()
         }
         AuthError::AuthExecParse(_) | AuthError::ParseTokenKey(_) => {
             CredentialError::PluginOutput(plugin).into()

@@ -23,9 +23,21 @@ pub enum AgeError {
     /// The text is not a public key. It is not quoted, because it may be a private key.
     #[error("not an age public key: expected age1... as printed by `age-keygen -y`")]
     InvalidRecipient,
-    /// The text contains no private key, or a line that is not one.
+    /// The public key needs another program.
+    #[error("the keys of age plugins and SSH keys are not supported; create a key with `age-keygen`")]
+    UnsupportedKey,
+    /// The text contains no private key.
     #[error("not an age identity: expected AGE-SECRET-KEY-... as written by `age-keygen`")]
     InvalidIdentity,
+    /// This line is neither a comment nor a private key.
+    #[error("line {0} is not an age identity, or has a typing error; expected AGE-SECRET-KEY-1...")]
+    InvalidLine(usize),
+    /// A public key was given in place of a private one.
+    #[error("line {0} is a public key; use the file that `age-keygen` has written, with AGE-SECRET-KEY-1...")]
+    RecipientAsIdentity(usize),
+    /// The file of the private keys has a passphrase.
+    #[error("the identity is encrypted; decrypt it with `age --decrypt`")]
+    EncryptedIdentity,
     /// A private key was given in place of a path.
     #[error("this is a private key: save it in a file, and give the path of that file")]
     KeyAsPath,
@@ -61,10 +73,16 @@ impl FromStr for Recipient {
 
     fn from_str(text: &str) -> Result<Self, AgeError> {
         let post_quantum = text.parse::<age::pq::Recipient>().map(Self::new);
-        post_quantum
-            .or_else(|_| text.parse::<age::x25519::Recipient>().map(Self::new))
-            .map_err(|_| AgeError::InvalidRecipient)
+        post_quantum.or_else(|_| text.parse::<age::x25519::Recipient>().map(Self::new)).map_err(|_| {
+            if needs_plugin(text) { AgeError::UnsupportedKey } else { AgeError::InvalidRecipient }
+        })
     }
+}
+
+/// Whether `recipient` is an SSH key, or has the form `age1NAME1DATA`. The data never contains a 1.
+fn needs_plugin(recipient: &str) -> bool {
+    let plugin = recipient.strip_prefix("age1").and_then(|rest| rest.rsplit_once('1'));
+    recipient.starts_with("ssh-") || plugin.is_some_and(|(name, _data)| name != "pq")
 }
 
 impl fmt::Display for Recipient {
@@ -127,19 +145,36 @@ impl FromStr for Identity {
     type Err = AgeError;
 
     fn from_str(text: &str) -> Result<Self, AgeError> {
+        if ["age-encryption.org/", "-----BEGIN AGE ENCRYPTED"]
+            .iter()
+            .any(|it| text.trim_start().starts_with(it))
+        {
+            return Err(AgeError::EncryptedIdentity);
+        }
+        if text.contains(" PRIVATE KEY-----") {
+            return Err(AgeError::UnsupportedKey);
+        }
+
         let mut keys: Vec<Arc<dyn age::Identity + Send + Sync>> = Vec::new();
         let mut first = None;
-        for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let mut without_keys = AgeError::InvalidIdentity;
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if let Ok(key) = line.parse::<age::pq::Identity>() {
                 first.get_or_insert_with(|| Recipient::new(key.to_public()));
                 keys.push(Arc::new(key));
-            } else {
-                let key = line.parse::<age::x25519::Identity>().map_err(|_| AgeError::InvalidIdentity)?;
+            } else if let Ok(key) = line.parse::<age::x25519::Identity>() {
                 first.get_or_insert_with(|| Recipient::new(key.to_public()));
                 keys.push(Arc::new(key));
+            } else if line.starts_with("AGE-PLUGIN-") {
+                // No backup is encrypted to a plugin's key, so the other keys of the file are enough.
+                without_keys = AgeError::UnsupportedKey;
+            } else if line.starts_with("age1") {
+                return Err(AgeError::RecipientAsIdentity(number));
+            } else if !line.is_empty() && !line.starts_with('#') {
+                return Err(AgeError::InvalidLine(number));
             }
         }
-        Ok(Self { keys, recipient: first.ok_or(AgeError::InvalidIdentity)? })
+        Ok(Self { keys, recipient: first.ok_or(without_keys)? })
     }
 }
 
@@ -197,6 +232,33 @@ mod tests {
             let truncated = identities[0].decrypt(&ciphertext[..ciphertext.len() - 1]);
             assert!(matches!(truncated, Err(AgeError::Corrupt(_))));
         }
+    }
+
+    #[test]
+    fn each_kind_of_key_file_opens_or_names_its_defect() {
+        let key = Identity::generate_text();
+        let public = key.parse::<Identity>().unwrap().recipient().to_string();
+        let plugin = "AGE-PLUGIN-YUBIKEY-1QQQQQQ";
+        for text in
+            [format!("{plugin}\r\n {key} \r\n"), format!("# é\n\n{key}\n{plugin}"), format!("{key}\n{key}")]
+        {
+            assert_eq!(text.parse::<Identity>().unwrap().recipient().to_string(), public);
+        }
+
+        for (text, cause) in [
+            (plugin.to_owned(), "plugins"),
+            ("-----BEGIN OPENSSH PRIVATE KEY-----".to_owned(), "SSH keys"),
+            ("age-encryption.org/v1\n-> scrypt".to_owned(), "encrypted"),
+            (format!("# key\n{public}"), "line 2 is a public key"),
+            (format!("{key}\n{key}Q"), "line 2 is not"),
+        ] {
+            let message = text.parse::<Identity>().unwrap_err().to_string();
+            assert!(message.contains(cause) && !message.contains(&key), "{message}");
+        }
+
+        let yubikey = format!("age1yubikey1{}", "q".repeat(59));
+        assert!(matches!(yubikey.parse::<Recipient>(), Err(AgeError::UnsupportedKey)));
+        assert!(matches!(public[..99].parse::<Recipient>(), Err(AgeError::InvalidRecipient)));
     }
 
     #[test]

@@ -195,7 +195,7 @@ fn scan_file(root: &Path, path: &Path, found: &mut Vec<Found>) {
 /// Splits a bundle into its certificates. Input without a certificate is returned unchanged, so that
 /// it is listed as unreadable.
 fn split_bundle(pem: &[u8]) -> Vec<Vec<u8>> {
-    let blocks = pem_blocks(&String::from_utf8_lossy(pem), "CERTIFICATE");
+    let blocks = pem_blocks(&base_fs::lossy_text(pem), "CERTIFICATE");
     if blocks.is_empty() { vec![pem.to_vec()] } else { blocks.into_iter().map(String::into_bytes).collect() }
 }
 

@@ -31,6 +31,12 @@ pub enum ArgumentError {
          --controllers=*,bootstrapsigner,tokencleaner,{list}"
     )]
     NoControllers { list: String },
+    /// A list of cipher suites that no issued certificate can serve.
+    #[error(
+        "--{flag} has only suites for RSA keys, but the certificates have ECDSA keys, so clients with TLS 1.2 \
+         could not connect; add a suite such as TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
+    )]
+    OnlyRsaSuites { flag: &'static str },
     /// An environment variable that stands for a reserved flag.
     #[error("the environment variable {name} is not allowed: {}", reservation.explain(Launcher::CustomChart))]
     ReservedVariable {

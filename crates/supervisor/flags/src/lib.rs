@@ -6,6 +6,7 @@
 mod apiserver;
 mod argument;
 mod authentication;
+mod cipher_suites;
 mod client_go;
 mod cloud_controller_manager;
 mod controller_manager;
@@ -25,6 +26,7 @@ mod version;
 pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, etcd_prefix, kube_apiserver};
 pub use argument::{ArgumentError, Flag, entries as flag_entries, flag_value, parse as parse_flags};
 pub use authentication::authentication_configuration;
+pub use cipher_suites::{CIPHER_FLAGS, check_cipher_suites, with_ecdsa_suites};
 pub use client_go::client_go_environment;
 pub use cloud_controller_manager::{CloudControllerManagerFlags, cloud_controller_manager};
 pub use controller_manager::{ControllerManagerFlags, kube_controller_manager};

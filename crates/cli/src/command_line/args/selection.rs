@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use base_fs::shell_quote;
 use clap::{ArgGroup, Args};
 use supervisor_runtime::config::Period;
 
 use crate::commands::Target;
 use crate::download::{Download, Mirror, Release};
-use crate::local::{ClusterName, DEFAULT_NAME, StatePaths, shell_quote};
+use crate::local::{ClusterName, DEFAULT_NAME, StatePaths};
 use crate::status::{Access, ObjectName};
 
 const NAME_VARIABLE: &str = "PILOTHOUSE_NAME";

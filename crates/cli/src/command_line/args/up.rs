@@ -111,7 +111,7 @@ impl UpArguments {
 fn take_values_file(file: &Path) -> Result<Document> {
     let text = base_fs::read_private(file, MAX_VALUES_SIZE)?;
     base_fs::remove_file(file)?;
-    Ok(Document::parse(&String::from_utf8_lossy(&text), "--background")?)
+    Ok(Document::from_file(&text, "--background")?)
 }
 
 /// Converts `--advertise-address` into the list that it sets.

@@ -7,16 +7,19 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use base_fs::shell_quote;
 use base_names::is_dns_label;
+use base_telemetry::error_chain;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
 use hyper_util::client::proxy::matcher::Matcher;
 use kube::Client;
 use kube::client::ConfigExt as _;
-use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
+use kube::config::{Config, KubeConfigOptions, Kubeconfig};
 use net::tls::{client_with_connector, client_with_keepalive, without_secrets};
 
 use crate::status::hosted::error::HostedError;
+use crate::status::hosted::kubeconfig::{self, ReadError};
 use crate::status::hosted::proxy;
 
 const SOCKS_PORT: u16 = 1080;
@@ -97,6 +100,12 @@ impl KubeconfigSource {
         serde_json::from_slice(&text).ok()
     }
 
+    /// Returns the path of the kubeconfig, unless there are several or none.
+    pub(crate) fn only_file(&self) -> Option<PathBuf> {
+        let is_single = !self.files.is_empty() && std::env::split_paths(&self.files).count() == 1;
+        is_single.then(|| PathBuf::from(&self.files))
+    }
+
     /// Returns the source for a list of paths in the format of `KUBECONFIG`, with its current
     /// context.
     fn of_files(list: &OsStr) -> Self {
@@ -137,6 +146,29 @@ impl<R> Access<R> {
     pub(crate) fn with_release(self, release: ObjectName) -> Access {
         let Self { namespace, kubeconfig, context, timeout, .. } = self;
         Access { namespace, release, kubeconfig, context, timeout }
+    }
+
+    /// Returns the same selection without the defaults that can change: the current context, its
+    /// namespace and the kubeconfig's location. Commands that are printed for later use need that.
+    pub(crate) async fn pinned(self) -> Result<Self> {
+        let Connection { namespace, source, .. } = self.connect().await?;
+        let namespace = Some(namespace.parse()?);
+        Ok(Self {
+            namespace,
+            kubeconfig: self.kubeconfig.or(source.only_file()),
+            context: source.context,
+            ..self
+        })
+    }
+
+    /// Formats `--kubeconfig` and `--context` for a shell, each with a leading space, if they are set.
+    pub(crate) fn cluster_flags(&self) -> String {
+        let kubeconfig = self.kubeconfig.as_ref().and_then(|path| std::path::absolute(path).ok());
+        let flags = [("--kubeconfig", kubeconfig), ("--context", self.context.as_ref().map(PathBuf::from))];
+        flags
+            .into_iter()
+            .filter_map(|(name, value)| Some(format!(" {name} {}", shell_quote(&value?))))
+            .collect()
     }
 
     /// Selects the kubeconfig: the flag, then `KUBECONFIG`, then the file in the home directory.
@@ -204,14 +236,12 @@ impl<R> Access<R> {
     async fn read_kubeconfig(&self) -> Result<SelectedContext> {
         let KubeconfigSource { files, context: stored_context } = self.source();
         let read = match &self.kubeconfig {
-            Some(path) => Kubeconfig::read_from(path),
-            None => read_listed(files.as_ref()),
+            Some(path) => kubeconfig::read(path),
+            None => kubeconfig::read_listed(files.as_ref()),
         };
         let mut kubeconfig = read.map_err(|error| match error {
-            KubeconfigError::ReadConfig(source, path) if source.kind() == std::io::ErrorKind::NotFound => {
-                HostedError::NoKubeconfig { path }.into()
-            }
-            error => self.unusable(describe_kubeconfig_error(&error)),
+            ReadError::Missing(path) => HostedError::NoKubeconfig { path }.into(),
+            error => self.unusable(error_chain(&error)),
         })?;
 
         kubeconfig.current_context = stored_context.or(kubeconfig.current_context);
@@ -220,8 +250,10 @@ impl<R> Access<R> {
         let context = self.context.clone().or_else(|| kubeconfig.current_context.clone());
         let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
         let configuration = Config::from_custom_kubeconfig(kubeconfig, &options).await;
-        let configuration =
-            configuration.map_err(|error| self.unusable(describe_kubeconfig_error(&error)))?;
+        let mut configuration = configuration.map_err(|error| self.unusable(kubeconfig::describe(&error)))?;
+        kubeconfig::select_credentials(&mut configuration)
+            .map_err(|error| self.unusable(error_chain(&error)))?;
+
         let source = KubeconfigSource { files, context: options.context };
         Ok(SelectedContext { configuration, proxy, source })
     }
@@ -286,35 +318,6 @@ fn proxied_client(configuration: &Config, url: &str) -> Result<kube::Result<Clie
     }
 }
 
-/// Merges a list of kubeconfigs and skips missing files, like kubectl. kube would reject the list.
-fn read_listed(list: &OsStr) -> Result<Kubeconfig, KubeconfigError> {
-    // A file whose existence is unknown stays in the list, so that reading it reports the error.
-    let mut existing =
-        std::env::split_paths(list).filter(|path| path.try_exists().unwrap_or(true)).peekable();
-    if existing.peek().is_none() {
-        // No file exists. Reading the first one fails with an error that names it.
-        return Kubeconfig::read_from(std::env::split_paths(list).next().unwrap_or_default());
-    }
-    existing.try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?))
-}
-
-/// Formats the error of a kubeconfig without quoting its text, which holds tokens and keys.
-fn describe_kubeconfig_error(error: &KubeconfigError) -> String {
-    match error {
-        KubeconfigError::Parse(cause) => match cause.location() {
-            Some(place) => {
-                format!("line {} is not valid YAML, or does not belong in a kubeconfig", place.line())
-            }
-            None => "it is not a valid kubeconfig".to_owned(),
-        },
-        KubeconfigError::ReadConfig(cause, _) if cause.kind() == std::io::ErrorKind::InvalidFilename => {
-            "its path is too long, and may be the content of a kubeconfig; save that in a file".to_owned()
-        }
-        KubeconfigError::ParseCertificates(_) => "its certificate authority is not valid PEM".to_owned(),
-        other => other.to_string(),
-    }
-}
-
 /// Formats the URL of a server without the user name and password that it may have.
 fn without_password(url: &http::Uri) -> String {
     let text = url.to_string();
@@ -328,8 +331,8 @@ fn without_password(url: &http::Uri) -> String {
 pub(crate) fn describe(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => format!("{} {}", status.code, status.message),
-        kube::Error::Service(cause) => base_telemetry::error_chain(cause.as_ref()),
-        other => base_telemetry::error_chain(other),
+        kube::Error::Service(cause) => error_chain(cause.as_ref()),
+        other => error_chain(other),
     }
 }
 

@@ -25,21 +25,23 @@ use crate::status::hosted::statusz::{self, FetchError};
 pub(crate) struct HostedControlPlane {
     access: Access,
     connection: Connection,
+    /// The flags with which the user has selected the management cluster, for remedies.
+    cluster_flags: String,
     last_attempt_failed: bool,
 }
 
 impl HostedControlPlane {
     /// Reads the kubeconfig. Only [`status`](Self::status) checks that the control plane exists.
     pub(crate) async fn open(access: &Access) -> Result<Self> {
-        let connection = access.connect().await?;
+        let mut opened = Self::with_connection(access.clone(), access.connect().await?);
         // Pin the context, because the user can switch the current one during a watch.
-        let access = Access { context: connection.source.context.clone(), ..access.clone() };
-        Ok(Self { access, connection, last_attempt_failed: false })
+        opened.access.context.clone_from(&opened.connection.source.context);
+        Ok(opened)
     }
 
     /// Like [`Self::open`], with a connection that already exists.
     pub(crate) fn with_connection(access: Access, connection: Connection) -> Self {
-        Self { access, connection, last_attempt_failed: false }
+        Self { cluster_flags: access.cluster_flags(), access, connection, last_attempt_failed: false }
     }
 
     pub(crate) fn connection(&self) -> &Connection {
@@ -92,8 +94,15 @@ impl HostedControlPlane {
         let pods = self.list::<Pod>("pods").await?;
         let (deployments, stateful_sets) = workloads?;
         let answers = self.request_statuses(&pods).await?;
-        let mut observation =
-            Observation { pods, deployments, stateful_sets, answers, ..Observation::default() };
+        let cluster_flags = self.cluster_flags.clone();
+        let mut observation = Observation {
+            pods,
+            deployments,
+            stateful_sets,
+            answers,
+            cluster_flags,
+            ..Observation::default()
+        };
 
         let now = OffsetDateTime::now_utc();
         if observation.needs_pause_record() {

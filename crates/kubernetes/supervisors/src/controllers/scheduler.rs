@@ -31,7 +31,7 @@ pub(crate) fn configuration(
     let own = match supervisor_flags::flag_value(arguments, "config") {
         Some(file) if !file.is_empty() => {
             let content = read_limited(Path::new(&file), MAX_FILE_SIZE).map_err(unusable)?;
-            Document::parse(&String::from_utf8_lossy(&content), &file).map_err(unusable)?
+            Document::from_file(&content, &file).map_err(unusable)?
         }
         _ => Document::default(),
     };

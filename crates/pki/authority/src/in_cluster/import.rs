@@ -171,7 +171,7 @@ impl SecretStore {
 
         let stored = secrets.get(&KeySetId::Authority(Authority::Cluster)).and_then(|it| it.data.as_ref());
         let key = stored.and_then(|data| data.get(base_names::files::LEAF_KEY));
-        Ok(key.is_some_and(|key| has_cluster_key(&files, &String::from_utf8_lossy(&key.0))))
+        Ok(key.is_some_and(|key| has_cluster_key(&files, &base_fs::lossy_text(&key.0))))
     }
 
     /// Reads the keys from `source`, or fails with what is still awaited.
@@ -199,10 +199,11 @@ impl SecretStore {
     /// Reads the operator's age identity from the Secret `name`.
     async fn identity(&self, name: &str) -> Result<Identity, SecretStoreError> {
         let files = self.awaited_files(name).await?;
-        files.get(restore::IDENTITY).and_then(|text| text.parse().ok()).ok_or_else(|| {
+        let text = files.get(restore::IDENTITY).map_or("", String::as_str);
+        text.parse().map_err(|cause| {
+            let key = restore::IDENTITY;
             SecretStoreError::Awaited(format!(
-                "Secret {name} has no age identity under the key {}",
-                restore::IDENTITY
+                "Secret {name} has no age identity under the key {key}: {cause}"
             ))
         })
     }
@@ -233,6 +234,9 @@ impl SecretStore {
             (binary.get(restore::NEWEST_KEYS), binary.get(restore::TARGET_KEYS))
         else {
             let status = text.get(restore::STATUS).map_or("", String::as_str);
+            if text.get(restore::HAS_FAILED).is_some_and(|it| it == "true") {
+                return Err(SecretStoreError::RestoreFailing(status.to_owned()));
+            }
             return Err(awaited(format!("Pod {pod} has not restored the backup yet: {status}")));
         };
 
@@ -258,7 +262,7 @@ impl SecretStore {
 
     /// The entries of an operator's Secret as text, or `None` if it does not exist.
     async fn files(&self, name: &str) -> Result<Option<BTreeMap<String, String>>, SecretStoreError> {
-        let text = |(key, value): (String, ByteString)| (key, String::from_utf8_lossy(&value.0).into_owned());
+        let text = |(key, value): (String, ByteString)| (key, base_fs::lossy_text(&value.0));
         let found = find::<Secret>(&self.api, name).await?;
         Ok(found.map(|secret| secret.data.unwrap_or_default().into_iter().map(text).collect()))
     }

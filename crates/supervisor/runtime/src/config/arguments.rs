@@ -79,13 +79,13 @@ impl ContainerArguments {
 /// Reads and parses a values file, which can also be a pipe such as `/dev/stdin`.
 fn read(path: &Path, defaults: &Document) -> Result<Document, ConfigError> {
     let name = path.display().to_string();
-    let mut text = String::new();
+    let mut content = Vec::new();
     let size = File::open(path)
-        .and_then(|file| file.take(MAX_FILE_SIZE + 1).read_to_string(&mut text))
+        .and_then(|file| file.take(MAX_FILE_SIZE + 1).read_to_end(&mut content))
         .map_err(|error| ConfigError::new(&name, format!("cannot read the values file: {error}")))?;
     ensure(size as u64 <= MAX_FILE_SIZE, &name, "a values file can have at most 1 MiB")?;
 
-    let document = Document::parse(&text, &name)?;
+    let document = Document::from_file(&content, &name)?;
     // A heading whose keys are all commented out is null, and would erase what `pilothouse up` has saved.
     match document.reset_sections(defaults).first() {
         Some(key) => Err(ConfigError::new(

@@ -21,19 +21,47 @@ const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
 pub struct Document(pub Map<String, Value>);
 
 impl Document {
-    /// Parses YAML or JSON. Errors name `source`, such as the file.
+    /// Parses YAML or JSON, and merges its documents like Helm. Errors name `source`, such as the file.
     pub fn parse(text: &str, source: &str) -> Result<Self, ConfigError> {
+        let mut merged = Self::default();
+        for document in Self::parse_each(text, source)? {
+            merged.merge(document);
+        }
+        Ok(merged)
+    }
+
+    /// Like [`Self::parse`], for the content of a file.
+    pub fn from_file(content: &[u8], source: &str) -> Result<Self, ConfigError> {
+        Self::parse(&base_fs::text(content).map_err(|error| ConfigError::new(source, error))?, source)
+    }
+
+    /// Returns each document of YAML or JSON that is not empty.
+    pub fn parse_each(text: &str, source: &str) -> Result<Vec<Self>, ConfigError> {
         // Helm reads 0644 as octal.
         let options = serde_saphyr::options! { legacy_octal_numbers: true };
-        let parsed = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
-            // The snippet would quote lines of a file that may hold secrets.
-            ConfigError::new(source, format!("invalid YAML: {}", error.without_snippet()))
-        })?;
-        match parsed {
-            Value::Object(keys) => Ok(Self(keys)),
-            Value::Null => Ok(Self::default()),
-            _ => Err(ConfigError::new(source, "expected keys and values, as in the chart's values.yaml")),
+        let parsed: Vec<Value> =
+            serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
+                // The snippet would quote lines of a file that may hold secrets. The default message
+                // recommends options of the library.
+                let message =
+                    error.without_snippet().render_with_formatter(&serde_saphyr::UserMessageFormatter);
+                ConfigError::new(source, format!("invalid YAML: {message}"))
+            })?;
+
+        let mut documents = Vec::new();
+        for document in parsed {
+            match document {
+                Value::Object(keys) => documents.push(Self(keys)),
+                Value::Null => {}
+                _ => {
+                    return Err(ConfigError::new(
+                        source,
+                        "expected keys and values, but found a list or a scalar",
+                    ));
+                }
+            }
         }
+        Ok(documents)
     }
 
     /// Returns the default of every key.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base_names::objects::MAX_RELEASE_NAME_LENGTH;
 use base_names::{Component, is_dns_label, timings};
-use supervisor_flags::{Launcher, check_extra_arguments, flag_value};
+use supervisor_flags::{Launcher, check_cipher_suites, check_extra_arguments, flag_value};
 
 use crate::config::error::{ConfigError, ensure};
 use crate::config::process::Peer;
@@ -31,7 +31,7 @@ impl Config {
         subnets::check_pod_subnets(&self.network, &self.controller_manager.extra_args)?;
         for component in Component::ALL {
             let arguments = self.child_arguments(component);
-            self.reject_reserved_flags(component, &arguments, Launcher::Up)?;
+            self.reject_unusable_flags(component, &arguments, Launcher::Up)?;
             self.validate_listeners(component, &arguments)?;
         }
 
@@ -53,19 +53,23 @@ impl Config {
         check_data_sources(self)
     }
 
-    /// Rejects extra arguments that the component's supervisor must set itself.
+    /// Rejects extra arguments that the component's supervisor must set itself, or that cannot work.
     pub fn validate_arguments(&self, component: Component, arguments: &[String]) -> Checked {
-        self.reject_reserved_flags(component, arguments, Launcher::CustomChart)
+        self.reject_unusable_flags(component, arguments, Launcher::CustomChart)
     }
 
-    fn reject_reserved_flags(
+    fn reject_unusable_flags(
         &self,
         component: Component,
         arguments: &[String],
         launcher: Launcher,
     ) -> Checked {
         let Some(section) = self.section(component) else { return Ok(()) };
-        let checked = check_extra_arguments(component, arguments, launcher);
+        let mut checked = check_extra_arguments(component, arguments, launcher);
+        // Only a custom chart serves with certificates from files, which may have RSA keys.
+        if launcher == Launcher::Up || self.credentials.files.is_empty() {
+            checked = checked.and_then(|()| check_cipher_suites(arguments));
+        }
         checked.map_err(|error| ConfigError::new(format!("{}.extraArgs", section.key), error))
     }
 

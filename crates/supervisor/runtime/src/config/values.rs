@@ -10,9 +10,9 @@ use pki_certificates::{Profile, TokenAlgorithm};
 use serde::Deserialize;
 use serde_json::Value;
 use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::config::error::ConfigError;
+use crate::config::moment::parse_time;
 use crate::config::scalars::{Bytes, CertificateName, Period, Retention, Text};
 
 #[derive(Debug, Clone, Deserialize)]
@@ -283,9 +283,11 @@ impl Encryption {
 impl Restore {
     /// Parses `time`.
     pub fn parsed_time(&self) -> Result<Option<OffsetDateTime>, ConfigError> {
-        let parsed = self.time.as_ref().map(|text| OffsetDateTime::parse(text, &Rfc3339)).transpose();
-        let problem = "expected a time with seconds and a zone, such as 2026-12-24T18:30:00Z";
-        parsed.map_err(|_| ConfigError::new("restore.time", problem))
+        self.time
+            .as_deref()
+            .map(parse_time)
+            .transpose()
+            .map_err(|error| ConfigError::new("restore.time", error))
     }
 
     /// Returns a text that identifies the requested restore, or `None` without `restore.url`.

@@ -452,5 +452,5 @@ fn read_input(input: &FileInput) -> Result<Vec<String>, FileError> {
 
 /// Reads a file as text. Any mode is accepted, because the kubelet mounts Secrets with 0644 by default.
 fn read(path: &Path) -> Result<String, FileError> {
-    Ok(String::from_utf8_lossy(&read_limited(path, MAX_FILE_SIZE)?).into_owned())
+    Ok(base_fs::lossy_text(&read_limited(path, MAX_FILE_SIZE)?))
 }

@@ -32,7 +32,7 @@ fn access(kubeconfig: &Path) -> Access {
 
 async fn rejection(access: &Access) -> String {
     let Err(error) = access.connect().await else { panic!("{access:?} connects") };
-    base_telemetry::error_chain(&*error)
+    error_chain(&*error)
 }
 
 #[tokio::test]
@@ -83,9 +83,21 @@ fn missing_files_in_a_kubeconfig_list_are_skipped() {
     let path = |name: &str| directory.path().join(name);
     base_fs::write_private(&path("first"), br#"{"current-context": "far"}"#).unwrap();
     base_fs::write_private(&path("second"), KUBECONFIG.as_bytes()).unwrap();
-    let list = ["missing", "first", "gone", "second"].map(path);
-    let merged = read_listed(&std::env::join_paths(list).unwrap()).unwrap();
+    base_fs::write_private(&path("unset"), br#"{"current-context": ""}"#).unwrap();
+    let list = ["missing", "unset", "first", "gone", "second"].map(path);
+    let merged = kubeconfig::read_listed(&std::env::join_paths(list).unwrap()).unwrap();
     assert_eq!((merged.current_context.as_deref(), merged.clusters.len()), (Some("far"), 2));
+}
+
+#[tokio::test]
+async fn a_printed_command_selects_the_same_release_from_another_context() {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("my config");
+    base_fs::write_private(&path, KUBECONFIG.as_bytes()).unwrap();
+
+    let pinned = access(&path).pinned().await.unwrap();
+    assert_eq!(pinned.cluster_flags(), format!(" --kubeconfig '{}' --context plain", path.display()));
+    assert_eq!(pinned.namespace.unwrap().as_str(), "default");
 }
 
 #[test]
@@ -115,7 +127,7 @@ async fn error_with_user(user: &str) -> String {
         Ok(Connection { client, server, .. }) => {
             format!("{server}: {}", describe(&client.apiserver_version().await.unwrap_err()))
         }
-        Err(error) => base_telemetry::error_chain(&*error),
+        Err(error) => error_chain(&*error),
     }
 }
 

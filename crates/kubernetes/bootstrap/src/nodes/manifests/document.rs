@@ -107,35 +107,36 @@ pub(super) fn with_address<'a>(
 /// Returns the object of a document, or the items of its list.
 pub(super) fn parse(text: &str, origin: &Origin, line: usize) -> Result<Vec<Definition>, DocumentError> {
     let mut definitions = Vec::new();
-    // Only the outermost node has a text of its own.
-    let mut pending = vec![(Node::parse(text, line)?, Some(text.trim_end()))];
-
-    while let Some((mut node, own_text)) = pending.pop() {
-        if let Some(items) = take_items(&mut node) {
-            pending.extend(items.into_iter().rev().map(|item| (item, None)));
-        } else if !node.is_null() {
-            definitions.push(define(node, own_text, origin, line)?);
-        }
-    }
+    add_objects(Node::parse(text, line)?, Some(text.trim_end()), origin, line, &mut definitions)?;
     Ok(definitions)
 }
 
-/// Takes the items out of a list, or returns `None` if the node is no list. Their API version and
-/// kind default to those that the list implies.
-fn take_items(list: &mut Node) -> Option<Vec<Node>> {
-    let api_version = list.text(&["apiVersion"]);
-    let kind = list.text(&["kind"]);
-    let item_kind = kind.strip_suffix("List")?;
-
-    let mut items = match list.remove(&["items"])? {
-        Node::List(items) => items,
-        other => vec![other],
+/// Adds the definition of `node`, or those of its items if it is a list. Their API version and kind default
+/// to those that the list implies. Only the outermost node has a text of its own.
+fn add_objects(
+    mut node: Node,
+    own_text: Option<&str>,
+    origin: &Origin,
+    line: usize,
+    definitions: &mut Vec<Definition>,
+) -> Result<(), DocumentError> {
+    let api_version = node.text(&["apiVersion"]);
+    let kind = node.text(&["kind"]);
+    let list = kind.strip_suffix("List").and_then(|item_kind| Some((item_kind, node.remove(&["items"])?)));
+    let Some((item_kind, items)) = list else {
+        if !node.is_null() {
+            definitions.push(define(node, own_text, origin, line)?);
+        }
+        return Ok(());
     };
-    for item in &mut items {
+
+    for item in if let Node::List(items) = items { items } else { vec![items] } {
+        let mut item = item.expand(line)?;
         item.set_default("apiVersion", &api_version);
         item.set_default("kind", item_kind);
+        add_objects(item, None, origin, line, definitions)?;
     }
-    Some(items)
+    Ok(())
 }
 
 /// Returns the definition of one object. Its hash covers `own_text`, the source of its document. A
@@ -242,6 +243,19 @@ mod tests {
         for text in ["", "# c\n", "null", "kind: List\nitems:\n", "{kind: List, items: []}"] {
             assert!(parse(text, &Origin::default(), 1).unwrap().is_empty(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_list_may_fill_a_file_and_its_items_keep_their_hashes() {
+        let item = "{apiVersion: v1, kind: ConfigMap, metadata: {name: 'a'}, data: {DATA}}";
+        let data: Vec<_> = (0..200).map(|number| format!("k{number}: 'yes'")).collect();
+        let item = item.replace("DATA", &data.join(", "));
+        let list = format!("items:\n{}kind: List\n", format!("- {item}\n").repeat(3000));
+        assert!(list.len() > 7 << 20);
+
+        let found = parse(&list, &Origin::default(), 1).unwrap();
+        let tree = define(Node::parse(&item, 1).unwrap(), None, &Origin::default(), 1).unwrap();
+        assert_eq!((found.len(), &found[2999].hash, &found[2999].body), (3000, &tree.hash, &tree.body));
     }
 
     #[test]

@@ -97,7 +97,7 @@ impl Catalog {
         let mut bytes = size(&self.definitions);
         let text = decode(std::fs::File::open(path)?)?;
 
-        for (line, document_text) in document::split(text.trim_start_matches('\u{feff}')) {
+        for (line, document_text) in document::split(&text) {
             let parsed = document::with_address(document_text, address)
                 .and_then(|it| document::parse(&it, origin, line));
             let found = match parsed {
@@ -194,23 +194,9 @@ fn decode(file: impl Read) -> io::Result<String> {
         return Err(io::Error::other(format!("the file has more than {MAX_FILE_MIB} MiB of text; split it")));
     }
 
-    // A byte order mark identifies UTF-16.
-    let text = match content.first_chunk() {
-        Some([0xff, 0xfe]) => from_utf16(&content, u16::from_le_bytes),
-        Some([0xfe, 0xff]) => from_utf16(&content, u16::from_be_bytes),
-        _ => String::from_utf8(content).ok(),
-    };
-
-    // A tar archive of text files is valid UTF-8, but has NUL bytes.
-    text.filter(|it: &String| !it.contains('\0')).ok_or_else(|| {
+    base_fs::text(&content).map_err(|_| {
         io::Error::other("the file is not text; provide YAML or JSON, plain or with gzip, and without tar")
     })
-}
-
-/// Returns `None` for invalid UTF-16. `read_unit` sets the byte order.
-fn from_utf16(content: &[u8], read_unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, _odd_byte) = content.as_chunks::<2>();
-    char::decode_utf16(pairs.iter().copied().map(read_unit)).map(Result::ok).collect()
 }
 
 #[cfg(test)]
@@ -229,7 +215,7 @@ mod tests {
     #[test]
     fn a_truncated_archive_is_not_taken_for_a_shorter_file() {
         let archive = || GzEncoder::new(&b"\xff\xfea\0"[..], Compression::none());
-        assert_eq!(decode(archive()).unwrap(), "\u{feff}a");
+        assert_eq!(decode(archive()).unwrap(), "a");
         assert!(decode(archive().take(19)).unwrap_err().to_string().contains("compress the file again"));
     }
 }

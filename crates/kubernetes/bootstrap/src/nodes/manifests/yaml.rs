@@ -8,7 +8,7 @@ use std::fmt::{self, Write as _};
 
 use serde_saphyr::granit_parser::{Event, Options, Parser, ScalarStyle, StrInput, Tag};
 
-/// Memory for one document, with its aliases expanded.
+/// Memory for one document, with its aliases expanded. The items of a list count only with their text.
 const MAX_TREE_BYTES: usize = 16 * 1024 * 1024;
 /// The memory of a node without its text, including spare capacity.
 const NODE_BYTES: usize = 2 * size_of::<Node>();
@@ -38,6 +38,8 @@ enum Defect {
 #[derive(Debug, Clone)]
 pub(super) enum Node {
     Scalar(String),
+    /// An entry of the document's `items`, in flow style. Its tree would take ten times the memory.
+    Item(String),
     List(Vec<Node>),
     /// Sorted by key. A `BTreeMap` would allocate 11 entries for each of a schema's many small maps.
     Map(Vec<(String, Node)>),
@@ -49,10 +51,18 @@ impl Node {
         let mut options = Options::default();
         options.emit_comments = false;
         let events = Parser::new_from_str_with_options(text, options);
-        let mut reader = Reader { events, anchors: BTreeMap::new(), bytes: 0, line: 1 };
-        match reader.node(0) {
+        let mut reader = Reader { events, anchors: BTreeMap::new(), anchor_bytes: 0, bytes: 0, line: 1 };
+        match reader.node(0, Entries::Trees) {
             Ok(node) => Ok(node.unwrap_or_else(|| Self::Scalar(NULL.to_owned()))),
             Err(defect) => Err(YamlError { defect, line: first_line + reader.line - 1 }),
+        }
+    }
+
+    /// Returns the tree of an item. Any other node is returned as it is.
+    pub(super) fn expand(self, line: usize) -> Result<Self, YamlError> {
+        match self {
+            Self::Item(text) => Self::parse(&text, line),
+            other => Ok(other),
         }
     }
 
@@ -122,7 +132,7 @@ impl Node {
         let entry = |(key, value): &(String, Self)| NODE_BYTES + key.len() + value.bytes(depth + 1);
         let content = match self {
             _ if depth > MAX_DEPTH => MAX_TREE_BYTES,
-            Self::Scalar(text) => text.len(),
+            Self::Scalar(text) | Self::Item(text) => text.len(),
             Self::List(items) => items.iter().map(|item| item.bytes(depth + 1)).sum(),
             Self::Map(fields) => fields.iter().map(entry).sum(),
         };
@@ -133,7 +143,7 @@ impl Node {
 impl fmt::Display for Node {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Scalar(text) => out.write_str(text),
+            Self::Scalar(text) | Self::Item(text) => out.write_str(text),
             Self::List(items) => {
                 out.write_char('[')?;
                 items.iter().try_for_each(|item| write!(out, "{item},"))?;
@@ -148,9 +158,19 @@ impl fmt::Display for Node {
     }
 }
 
+/// How the entries of a list are stored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Entries {
+    Trees,
+    /// As [`Node::Item`].
+    Text,
+}
+
 struct Reader<'a> {
     events: Parser<'a, StrInput<'a>>,
     anchors: BTreeMap<usize, Node>,
+    /// The estimated memory of `anchors`.
+    anchor_bytes: usize,
     /// The estimated memory of all nodes so far, including the copies in `anchors`.
     bytes: usize,
     /// The line of the last event or error.
@@ -159,7 +179,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     /// Returns the next node, or `None` at the end of a collection.
-    fn node(&mut self, depth: usize) -> Result<Option<Node>, Defect> {
+    fn node(&mut self, depth: usize, entries: Entries) -> Result<Option<Node>, Defect> {
         if depth > MAX_DEPTH {
             return Err(Defect::TooLarge);
         }
@@ -173,7 +193,7 @@ impl Reader<'_> {
 
         let anchor = event.anchor_id();
         let node = match event {
-            Event::StreamStart | Event::DocumentStart(..) => return self.node(depth),
+            Event::StreamStart | Event::DocumentStart(..) => return self.node(depth, entries),
             Event::Scalar(text, style, _, tag) => {
                 let text = scalar(&text, style, tag.as_deref());
                 self.reserve(text.len())?;
@@ -183,19 +203,38 @@ impl Reader<'_> {
                 self.reserve(self.anchors.get(&anchor).ok_or(Defect::Invalid)?.bytes(depth))?;
                 self.anchors[&anchor].clone()
             }
-            Event::SequenceStart(..) => {
-                let items = std::iter::from_fn(|| self.node(depth + 1).transpose());
-                Node::List(items.collect::<Result<_, _>>()?)
-            }
+            // An alias elsewhere would need the trees.
+            Event::SequenceStart(..) if anchor.is_some() => self.list(depth + 1, Entries::Trees)?,
+            Event::SequenceStart(..) => self.list(depth + 1, entries)?,
             Event::MappingStart(..) => self.map(depth + 1)?,
             _ => return Ok(None),
         };
 
         if let Some(anchor) = anchor {
-            self.reserve(node.bytes(depth))?;
+            let bytes = node.bytes(depth);
+            self.reserve(bytes)?;
+            self.anchor_bytes += bytes;
             self.anchors.insert(anchor, node.clone());
         }
         Ok(Some(node))
+    }
+
+    fn list(&mut self, depth: usize, entries: Entries) -> Result<Node, Defect> {
+        let mut items = Vec::new();
+        loop {
+            let earlier_bytes = self.bytes - self.anchor_bytes;
+            let Some(item) = self.node(depth, Entries::Trees)? else { return Ok(Node::List(items)) };
+            if entries == Entries::Trees {
+                items.push(item);
+                continue;
+            }
+
+            let mut text = item.to_string();
+            text.shrink_to_fit();
+            self.bytes = earlier_bytes + self.anchor_bytes;
+            self.reserve(NODE_BYTES + text.len())?;
+            items.push(Node::Item(text));
+        }
     }
 
     /// Reads a map. The last value of a key wins. Unlike in the YAML specification, that can be a
@@ -206,10 +245,12 @@ impl Reader<'_> {
             fields.insert(unquoted(&key).to_owned(), (key, value));
         };
 
-        while let Some(key) = self.node(depth)? {
-            let (Node::Scalar(key), Some(value)) = (key, self.node(depth)?) else {
-                return Err(Defect::Invalid);
-            };
+        while let Some(key) = self.node(depth, Entries::Trees)? {
+            let Node::Scalar(key) = key else { return Err(Defect::Invalid) };
+            // The kind is not known yet, because kubectl writes it after the items.
+            let entries =
+                if depth == 1 && unquoted(&key) == "items" { Entries::Text } else { Entries::Trees };
+            let value = self.node(depth, entries)?.ok_or(Defect::Invalid)?;
             if key != MERGE_KEY {
                 set((key, value));
                 continue;

@@ -18,7 +18,7 @@ pub(crate) fn check(arguments: &[String]) -> Result<(), PrepareError> {
     // kube-apiserver itself exits if it cannot read the file.
     let Ok(bytes) = base_fs::read_limited(Path::new(&path), MAX_FILE_SIZE) else { return Ok(()) };
 
-    let policy = Document::parse(&String::from_utf8_lossy(&bytes), "policy");
+    let policy = Document::from_file(&bytes, "policy");
     policy.and_then(|it| it.check_audit_policy()).map_err(|ConfigError { key, problem }| PrepareError {
         what: format!("the audit policy {path} has a mistake in {key}"),
         remedy: problem,
