@@ -140,5 +140,6 @@ recipient:
     a whole age public key, as printed by `age-keygen -y FILE`. The keys of age plugins and SSH keys are not
     supported
   pattern: age1 <bech32>{58} | age1pq1 <bech32>{976} <bech32>{976}
+  except: age1q{52}.*
 bech32:
   pattern: "[02-9ac-hj-np-z]"

@@ -153,7 +153,7 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "Remove the import values"}}]
   - it: rejects a private key as a recipient without printing it
     set: {backup: {url: "s3://bucket/demo", recipients: [AGE-SECRET-KEY-EXAMPLE]}}
-    asserts: [{failedTemplate: {errorPattern: '/backup/recipients/0.: value must be .an age public key'}}]
+    asserts: [{failedTemplate: {errorPattern: '/backup/recipients/0.: value must be .a whole age public key'}}]
   - it: rejects a backup directory without a volume
     set: {backup.url: /backups}
     asserts: [{failedTemplate: {errorPattern: "backup.url is a directory, but no volume is mounted"}}]

@@ -266,7 +266,7 @@ impl Installation {
             if is_selecting_command(part) && !part.ends_with(&flags) {
                 part.push_str(&flags);
             } else if let Self::Release { cluster_flags, .. } = self
-                && part.starts_with(&self.kubectl())
+                && self.is_for_management_cluster(part)
             {
                 // Without the flags, the command would act on the cluster of the current context.
                 let commands: Vec<_> = part.split(" && ").map(|it| format!("{it}{cluster_flags}")).collect();
@@ -274,6 +274,13 @@ impl Installation {
             }
         }
         parts.join("`")
+    }
+
+    /// Returns whether `command` is a kubectl command for the management cluster, and not for the hosted one.
+    fn is_for_management_cluster(&self, command: &str) -> bool {
+        let starts =
+            [format!("{} ", self.kubectl()), "kubectl delete node ".into(), "kubectl describe node ".into()];
+        starts.iter().any(|start| command.starts_with(start))
     }
 
     /// Returns the end of the remedy for a rejected change.
@@ -307,4 +314,33 @@ impl Installation {
 fn is_selecting_command(text: &str) -> bool {
     let Some(arguments) = text.strip_prefix("pilothouse ") else { return false };
     arguments.split(' ').next().is_some_and(|command| SELECTING_COMMANDS.contains(&command))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_commands_for_the_management_cluster_get_its_flags() {
+        let release = Installation::Release {
+            namespace: "kube".to_owned(),
+            name: "demo".to_owned(),
+            is_custom: false,
+            cluster_flags: " --context a".to_owned(),
+        };
+        for (command, expected) in [
+            ("pilothouse status", "pilothouse status -n kube --release demo --context a"),
+            (
+                "kubectl -n kube get a && kubectl -n kube b",
+                "kubectl -n kube get a --context a && kubectl -n kube b --context a",
+            ),
+            ("kubectl delete node b", "kubectl delete node b --context a"),
+            ("kubectl -n kube-system get leases", "kubectl -n kube-system get leases"),
+        ] {
+            assert_eq!(
+                release.with_selecting_flags(&format!("run `{command}`")),
+                format!("run `{expected}`")
+            );
+        }
+    }
 }

@@ -300,7 +300,7 @@ protected:
     - apiServer.extraArgs: [--tls-min-verison=VersionTLS13]
       apiServer.jwtAuthenticators:
         - {issuer: {url: "https://login.example", audiences: [a]}, claimMappings: {username: {claim: sub, prefix: "a:"}}}
-      backup.recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq]
+      backup.recipients: [age10566eytjhs988cvzutxraql7csdu29yw9xs79n4lnuh5uddu54zqsmeqk6]
       certificateAuthority.rotation.certificateAuthorityOverlap: 30d
       kubeconfigs: {ci: [{clusterRole: view}]}
       nodes.kubeletConfiguration: {maxPods: 200}

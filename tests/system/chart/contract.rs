@@ -226,7 +226,7 @@ fn permissions(rendered: &Rendered, component: Component) -> Result<Vec<Permissi
 
 #[test]
 fn roles_grant_exactly_the_permissions_that_the_binaries_use() -> Result<()> {
-    let rendered = everything()?;
+    let rendered = Rendered::of(CHART, &[EVERYTHING], &[NAMED, r#"etcd.lostVolumeTimeout="5m""#])?;
     for component in Component::ALL {
         let mut expected = permissions_of(component, &demo());
         if component == Component::CertificateAuthority {

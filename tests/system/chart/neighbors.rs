@@ -25,7 +25,7 @@ const VALUES: [(&[u8], Option<&str>); 24] = [
     (b"{\n\t\"a\": {\"b\": [1, \"\\u00e9\"]}\n}", None),
     (b"a: &x {b: 1}\nc:\n  <<: *x\n  d: 2\n", None),
     (b"a: [yes, no, on, Off, TRUE, 'yes']\n", None),
-    (b"a: [0644, 0x10, 1_000, -5, +5]\n", None),
+    (b"a: [0644, 0x10, 1_000, -5, +5, 3.0, 7e3]\n", None),
     (b"a: [1.37.2, 0.5, 10Gi, 1h30m, 2026-12-24T18:30:00Z]\n", None),
     (b"a: |\n  one\n  two\nb: >-\n  three\n  four\n", None),
     (b"a: \"caf\xc3\xa9\"   \nb: x # comment\n", None),
@@ -52,7 +52,7 @@ const TIMES: [(&str, Option<&str>); 22] = [
     ("2027-01-05T09:06:07-00:00", None),
     ("2027-01-05T09:06:07.5+05:45", None),
     ("2027-01-05T09:06:07,123456789+00:00", None),
-    ("2028-02-29T00:00:00Z", None),
+    ("2028-02-29 00:00:00 UTC", None),
     (" 2027-01-05T09:06:07Z\r", None),
     ("Tue, 05 Jan 2027 09:06:07 +0100", None),
     ("Tue, 05 Jan 2027 09:06:07 GMT", None),
@@ -135,6 +135,7 @@ fn the_chart_rejects_the_recipients_that_the_processes_reject() {
         mistyped(&post_quantum, 1000),
         post_quantum[..1000].to_owned(),
         post_quantum,
+        format!("age1{}5cu47z", "q".repeat(52)),
         format!("age1yubikey1{}", "q".repeat(59)),
     ] {
         let by_process = recipient.parse::<pki_age::Recipient>().is_ok();
@@ -154,6 +155,7 @@ fn the_chart_rejects_the_stores_that_the_processes_reject() {
         "s3://a?region=b:c",
         "s3://a?region=b&region=c",
         "s3://a?endpoint=minio:9000",
+        "s3://a?endpoint=http://minio:90x",
         "s3://a?sse_kms_key_id=b",
         "s3://a/b//c",
         "s3://a b/c",

@@ -212,7 +212,7 @@ fn oversized_audit_policy_is_rejected() -> Result<()> {
 fn the_unedited_starter_file_installs_the_defaults() -> Result<()> {
     let starter = Rendered::of(CHART, &["values-starter.yaml"], &[])?;
     // The starter file names the versions.
-    let pinned = |object: &Value| object.to_string().replace(r#","--set=versionIsDefault=true""#, "");
+    let pinned = |object: &Value| object.to_string().replace(r#","--set-json=versionIsDefault=true""#, "");
     let is_default =
         starter.objects().map(Value::to_string).eq(Rendered::of(CHART, &[], &[])?.objects().map(pinned));
     assert!(is_default, "update the versions in values-starter.yaml");

@@ -22,7 +22,7 @@
   {{- if regexMatch `^(s3|gs|az)://` $store.url }}
     {{- include "pilothouse.validate.storeOptions" (dict "key" (print .section ".url") "url" $store.url) }}
   {{- end }}
-  {{- if and $store.caBundle (not (regexMatch `(?m)^\s*-----BEGIN CERTIFICATE-----\s*$` $store.caBundle)) }}
+  {{- if and $store.caBundle (not (regexMatch `(?m)^[\s\x{FEFF}]*-----BEGIN CERTIFICATE-----\s*$` $store.caBundle)) }}
     - {{ .section }}.caBundle has no PEM certificate. Set it to the text of the certificates with its line breaks,
       and not to a path or to base64.
   {{- end }}
@@ -31,7 +31,7 @@
 {{/* Errors in the options of a store's URL. They repeat those of crates/backup/src/store/store_url.rs.
      Argument: dict with key and url. */}}
 {{- define "pilothouse.validate.storeOptions" }}
-  {{- $endpoint := list `https?://[^/\s]\S*` "an http:// or https:// URL" }}
+  {{- $endpoint := list `(?i)https?://([-\w.]+|(\[|%5B)[0-9a-f:.]+(\]|%5D))(:[0-9]{1,5})?(/\S*)?` "an http:// or https:// URL" }}
   {{- $name := list `[-\w.]+` "a name" }}
   {{- $s3 := dict
         "endpoint" $endpoint
@@ -134,7 +134,7 @@
   {{- /* The pattern checks the format. `toDate` returns zero for a date that does not exist. */}}
   {{- with $time := $restore.time }}
     {{- $clock := `([01][0-9]|2[0-3]):[0-5][0-9](:([0-5][0-9]|60)([.,][0-9]{1,9})?)?` }}
-    {{- $zone := `([Zz]|[-+]([01][0-9]|2[0-3])(:?[0-5][0-9])?)` }}
+    {{- $zone := `([Zz]| UTC|[-+]([01][0-9]|2[0-3])(:?[0-5][0-9])?)` }}
     {{- $hasFormat := regexMatch (printf `^[-0-9]{10}[Tt ]%s%s$` $clock $zone) (trim $time) }}
     {{- $exists := not (trim $time | trunc 10 | toDate "2006-01-02").IsZero }}
     {{- if not (and $hasFormat $exists) }}

@@ -58,7 +58,8 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Open
     };
 
     // Later settings override earlier ones.
-    let mut settings = from_environment(*provider)?;
+    let has_endpoint = options.iter().any(|(name, _)| name == "endpoint");
+    let mut settings = from_environment(*provider, has_endpoint)?;
     if let Some(directory) = &config.credentials {
         settings.extend(credentials::from_directory(directory)?);
     }
@@ -107,14 +108,17 @@ fn prefixed(store: impl ObjectStore, prefix: &str) -> Arc<dyn ObjectStore> {
     Arc::new(PrefixStore::new(store, prefix))
 }
 
-/// Returns the provider's settings among this process's variables.
-fn from_environment(provider: Provider) -> Result<Vec<Setting>, OpenError> {
+/// Returns the provider's settings among this process's variables. If the URL `has_endpoint`, the variables
+/// for S3's endpoint have no effect, and are not checked.
+fn from_environment(provider: Provider, has_endpoint: bool) -> Result<Vec<Setting>, OpenError> {
     let variables = std::env::vars_os()
         .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()));
     credentials::from_variables(provider, variables, |variable| {
         let name = variable.to_ascii_lowercase();
         match provider {
-            Provider::S3 => name.parse::<AmazonS3ConfigKey>().is_ok(),
+            Provider::S3 => name.parse().is_ok_and(|key| {
+                !(has_endpoint && matches!(key, AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint))
+            }),
             Provider::Google => name.parse::<GoogleConfigKey>().is_ok(),
             Provider::Azure => name.parse::<AzureConfigKey>().is_ok(),
         }

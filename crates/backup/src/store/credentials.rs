@@ -4,11 +4,15 @@
 
 use std::path::Path;
 
+use serde_json::Value;
+
 use crate::store::open_error::OpenError;
-use crate::store::store_url::{Provider, check_endpoint, check_name};
+use crate::store::store_url::{Malformed, Provider, check_endpoint, check_name};
 
 /// Largest credential, in bytes. A Google service account key has about 2 KiB.
 const MAX_CREDENTIAL_SIZE: u64 = 64 * 1024;
+/// A credential can become a part of a URL, which has at most 64 KiB after escaping.
+const MAX_VALUE_BYTES: usize = 16 * 1024;
 /// No provider issues a shorter secret.
 const MIN_SECRET_LENGTH: usize = 8;
 
@@ -34,9 +38,13 @@ impl Setting {
     }
 }
 
-/// Returns the value to use, or what it must be.
-fn checked(name: &str, text: &str) -> Result<String, &'static str> {
+/// Returns the value to use for the setting `name`.
+fn checked(name: &str, text: &str) -> Result<String, Malformed> {
     let ends_with = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
+    if text.len() > MAX_VALUE_BYTES {
+        return Err(Malformed("is too long for a credential"));
+    }
+
     let is_switch = name.contains("USE_");
     if ends_with(&["ENDPOINT", "_URL", "_URL_S3", "_URL_STS", "AUTHORITY_HOST"]) && !is_switch {
         return check_endpoint(text);
@@ -45,15 +53,42 @@ fn checked(name: &str, text: &str) -> Result<String, &'static str> {
         return check_name(text);
     }
 
+    let is_uri = text.starts_with(['/', 'h']) && text.parse::<http::Uri>().is_ok();
+    if ends_with(&["_URI"]) && !is_uri {
+        return Err(Malformed("must be a URL, or a path that starts with a slash"));
+    }
+    if ends_with(&["AUTHORIZATION_TOKEN_FILE"]) && has_unusable_token(Path::new(text)) {
+        return Err(Malformed("names a file with a line break in it; store only the token there"));
+    }
+    if ends_with(&["ACCOUNT_KEY"]) && text.contains("AccountKey=") {
+        return Err(Malformed("is a connection string; give only the value of its AccountKey"));
+    }
+
     // Google's key is JSON. All other credentials are sent in HTTP headers or URLs.
     let is_json = ends_with(&["SERVICE_ACCOUNT_KEY"]);
+    if is_json && serde_json::from_str::<Value>(text).is_ok_and(|key| has_unusable_endpoint(&key)) {
+        return Err(Malformed("has a gcs_base_url that is not an http:// or https:// URL"));
+    }
+
     let is_path = ends_with(&["FILE", "PATH", "APPLICATION_CREDENTIALS", "SERVICE_ACCOUNT"]);
-    let is_credential = ends_with(&["KEY", "KEY_ID", "SECRET", "TOKEN", "_URI"]);
+    let is_credential = ends_with(&["KEY", "KEY_ID", "SECRET", "TOKEN"]);
     let is_allowed = |it: char| if is_credential { it.is_ascii_graphic() } else { !it.is_control() };
     if text.is_empty() || !(is_json || is_path || text.chars().all(is_allowed)) {
-        return Err("must be one line with only the value, and no spaces or invisible characters in it");
+        return Err(Malformed(
+            "must be one line with only the value, without spaces or invisible characters",
+        ));
     }
     Ok(text.to_owned())
+}
+
+/// `object_store` reads this file itself, and sends its content as a header. It reports a missing file.
+fn has_unusable_token(file: &Path) -> bool {
+    base_fs::read_limited(file, MAX_CREDENTIAL_SIZE)
+        .is_ok_and(|token| http::HeaderValue::from_bytes(&token).is_err())
+}
+
+fn has_unusable_endpoint(google_key: &Value) -> bool {
+    google_key["gcs_base_url"].as_str().is_some_and(|url| check_endpoint(url).is_err() || url.contains(' '))
 }
 
 /// Returns those of the `variables` that `is_known` as settings of the provider. As in the clouds' own
@@ -146,6 +181,8 @@ mod tests {
             ("AWS_REGION", "DUMMY west"),
             ("AWS_DEFAULT_REGION", "DUMMY:1"),
             ("AWS_ENDPOINT_URL", "DUMMY:9000"),
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "\"http://DUMMY/v1\""),
+            ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")),
         ] {
             let error = read(name, text).unwrap_err();
             assert!(error.contains(name) && !error.contains("DUMMY"), "{error}");

@@ -7,6 +7,8 @@ use base_fs::FileError;
 use net::tls::MalformedPem;
 use rustls::client::VerifierBuilderError;
 
+use crate::store::store_url::Malformed;
+
 /// The directory, the credentials or the CA file cannot be used. The caller adds the store's URL.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
@@ -17,7 +19,7 @@ pub(crate) enum OpenError {
     #[error(transparent)]
     ReadFile(#[from] FileError),
     #[error("{origin} {problem}")]
-    MalformedCredential { origin: String, problem: &'static str },
+    MalformedCredential { origin: String, problem: Malformed },
     #[error("{} contains no credentials", .0.display())]
     NoCredentials(PathBuf),
     #[error("{0} is not a credential of this provider; rename or remove it")]
@@ -26,7 +28,7 @@ pub(crate) enum OpenError {
     NoVirtualHost,
     #[error("cannot read {}", .0.display())]
     ReadCaFile(PathBuf, #[source] MalformedPem),
-    #[error("{} contains no PEM certificate", .0.display())]
+    #[error("{} contains no PEM certificate; convert other formats with `openssl x509 -in FILE`", .0.display())]
     EmptyCaFile(PathBuf),
     #[error("the CA file contains no valid certificate")]
     InvalidCaFile,

@@ -7,6 +7,9 @@ use std::str::FromStr;
 
 use url::Url;
 
+/// The stores allow 1,024 bytes for the whole name of an object.
+const MAX_URL_BYTES: usize = 4096;
+
 /// The location of backups: `s3://`, `gs://` or `az://` followed by `BUCKET/PREFIX?OPTIONS`, or a
 /// directory as a path or a `file://` URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,6 +86,9 @@ impl Location {
             return Ok(Self::Directory(text.into()));
         }
 
+        if text.len() > MAX_URL_BYTES {
+            return Err(format!("it has more than {MAX_URL_BYTES} characters"));
+        }
         let url = Url::parse(text).map_err(|error| error.to_string())?;
         if url.fragment().is_some() {
             return Err("the text after # would be ignored; remove it".to_owned());
@@ -135,35 +141,39 @@ fn parse_options(provider: Provider, url: &Url) -> Result<Vec<(String, String)>,
     Ok(options.into_iter().collect())
 }
 
+/// An option or a credential would not fit into a request. The message follows its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Malformed(pub(super) &'static str);
+
 /// Checks the value of the option `name`.
 fn parse_value(name: &str, text: String) -> Result<String, String> {
     let checked = match name {
         "endpoint" | "base_url" => check_endpoint(&text),
         "region" | "account_name" => check_name(&text),
         _ if is_made_of(&text, "-_.:/") => Ok(text),
-        _ => Err("has an empty or invalid value; write NAME=VALUE&NAME=VALUE"),
+        _ => Err(Malformed("has an empty or invalid value; write NAME=VALUE&NAME=VALUE")),
     };
     checked.map_err(|problem| format!("{name} {problem}"))
 }
 
-/// Returns an endpoint without a slash at its end, or what it must be.
-pub(super) fn check_endpoint(text: &str) -> Result<String, &'static str> {
-    match Url::parse(text) {
-        Ok(url) if matches!(url.scheme(), "http" | "https") && !text.contains(['@', '?', '#']) => {
-            let endpoint = url.as_str().trim_end_matches('/');
-            // The HTTP client takes fewer characters than a URL may have.
-            endpoint.parse::<http::Uri>().map(|_| endpoint.to_owned()).map_err(|_| "is not a valid URL")
-        }
-        _ => Err("must be an http:// or https:// URL without credentials or a query"),
-    }
+/// Returns an endpoint without a slash at its end.
+pub(super) fn check_endpoint(text: &str) -> Result<String, Malformed> {
+    let malformed = Malformed("must be an http:// or https:// URL without credentials or a query");
+    let url = Url::parse(text).map_err(|_| malformed)?;
+    let endpoint = url.as_str().trim_end_matches('/');
+
+    // The HTTP client takes fewer characters than a URL may have.
+    let is_usable = matches!(url.scheme(), "http" | "https") && endpoint.parse::<http::Uri>().is_ok();
+    if is_usable && !text.contains(['@', '?', '#']) { Ok(endpoint.to_owned()) } else { Err(malformed) }
 }
 
 /// Checks a name that becomes a part of a host name.
-pub(super) fn check_name(text: &str) -> Result<String, &'static str> {
+pub(super) fn check_name(text: &str) -> Result<String, Malformed> {
     if is_made_of(text, "-_.") {
         Ok(text.to_owned())
     } else {
-        Err("must have only letters, digits, `-`, `_` and `.`")
+        Err(Malformed("must have only letters, digits, `-`, `_` and `.`"))
     }
 }
 

@@ -17,7 +17,10 @@ pub fn read_limited(path: &Path, limit: u64) -> Result<Vec<u8>, FileError> {
 pub fn read_private(path: &Path, limit: u64) -> Result<Vec<u8>, FileError> {
     let file = open(path)?;
     let metadata = file.metadata().map_err(|error| FileError::io("inspect", path, error))?;
-    check_private(path, &metadata, 0o600)?;
+    // Reading a directory fails with the better error.
+    if !metadata.is_dir() {
+        check_private(path, &metadata, 0o600)?;
+    }
     read_opened(&file, path, limit)
 }
 

@@ -50,7 +50,8 @@ const UNLESS_SET: [(&str, &str, &str); 6] = [
     (
         "apiServer",
         "tls-cipher-suites",
-        "TLS 1.2 has no CBC ciphers. To keep them, add --tls-cipher-suites= to each extraArgs.",
+        "TLS 1.2 has no CBC ciphers. To keep them, add --tls-cipher-suites= to the extraArgs of apiServer, \
+         controllerManager and scheduler.",
     ),
     (
         "apiServer",

@@ -116,8 +116,17 @@ fn dns_domain(cluster: &Value) -> &str {
 
 fn network(cluster: &Value) -> [Setting; 3] {
     let subnets = |key| text(&cluster["networking"][key]).split_terminator(',').map(str::trim).collect();
+    let services = if cluster["networking"]["serviceSubnet"].is_string() {
+        Setting::field("network.serviceSubnets", &[], subnets("serviceSubnet"))
+    } else {
+        Setting::lost(
+            "network.serviceSubnets",
+            Value::Null,
+            "is missing in kubeadm-config, which may be cut off",
+        )
+    };
     [
-        Setting::field("network.serviceSubnets", &[], subnets("serviceSubnet")),
+        services,
         Setting::field("network.podSubnets", &[], subnets("podSubnet")),
         Setting::field("network.dnsDomain", &[], dns_domain(cluster).into()),
     ]

@@ -1,6 +1,8 @@
 //! Converts the `--oidc-*` flags of kube-apiserver into an authenticator that gives every user and group
 //! the same name. With other names, the imported role bindings would match nobody. No I/O.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 /// The flags that [`authenticator`] converts. An authenticator accepts every asymmetric signing algorithm.
@@ -40,11 +42,14 @@ pub(crate) fn authenticator(flags: &[(&str, &str)]) -> Option<Value> {
         authenticator["claimMappings"]["groups"] = json!({"claim": claim, "prefix": prefix});
     }
 
-    let required = flags.iter().filter(|(flag, _)| *flag == "oidc-required-claim");
-    let rules: Vec<Value> = required
-        .filter_map(|(_, pair)| pair.split_once('='))
-        .map(|(claim, value)| json!({"claim": claim.trim(), "requiredValue": value.trim()}))
-        .collect();
+    // The flag is a map, in which the last value of a claim wins.
+    let pairs = flags
+        .iter()
+        .filter(|(flag, _)| *flag == "oidc-required-claim")
+        .filter_map(|(_, it)| it.split_once('='));
+    let required: BTreeMap<_, _> = pairs.map(|(claim, value)| (claim.trim(), value.trim())).collect();
+    let rules: Vec<Value> =
+        required.iter().map(|(claim, value)| json!({"claim": claim, "requiredValue": value})).collect();
     if !rules.is_empty() {
         authenticator["claimValidationRules"] = rules.into();
     }

@@ -32,6 +32,10 @@ pub enum InputError {
 /// and errors call it `source`. Comments name the settings and the defaults that the values do not keep.
 pub fn values_file(list: &str, source: &str) -> Result<String, InputError> {
     let maps = parse_config_maps(list, source)?;
+    // Without this document, the values would describe another cluster.
+    let cluster = maps["kubeadm-config"].get("ClusterConfiguration").ok_or(InputError::NotKubeadm)?;
+    Document::parse(cluster, "the ClusterConfiguration in kubeadm-config")?;
+
     let kubeadm::OldCluster { mut settings, version, configuration } = kubeadm::read(&maps);
     set_aside_rejected(&mut settings);
     let mut values = keeping_values(&settings);

@@ -248,7 +248,9 @@ impl Reason {
     fn consequences(self) -> (Effect, OnWait) {
         match self {
             Self::Paused => (Effect::Unavailable, OnWait::Report),
-            Self::EarlierBackupFound | Self::RestoreFailing => (Effect::Unavailable, OnWait::Fail),
+            Self::EarlierBackupFound => (Effect::Unavailable, OnWait::Fail),
+            // The download is repeated, and a corrected value reaches it only with the next etcd Pod.
+            Self::RestoreFailing => (Effect::Unavailable, OnWait::Wait),
             Self::EtcdRejectsWrites | Self::EtcdUnavailable | Self::APIServerUnavailable => {
                 (Effect::Unavailable, OnWait::Wait)
             }

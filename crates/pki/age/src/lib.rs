@@ -72,6 +72,10 @@ impl FromStr for Recipient {
     type Err = AgeError;
 
     fn from_str(text: &str) -> Result<Self, AgeError> {
+        if is_low_order_point(text) {
+            return Err(AgeError::InvalidRecipient);
+        }
+
         let post_quantum = text.parse::<age::pq::Recipient>().map(Self::new);
         post_quantum.or_else(|_| text.parse::<age::x25519::Recipient>().map(Self::new)).map_err(|_| {
             if needs_plugin(text) { AgeError::UnsupportedKey } else { AgeError::InvalidRecipient }
@@ -79,10 +83,17 @@ impl FromStr for Recipient {
     }
 }
 
+/// Whether `recipient` is an X25519 key such as zero, which has no private key. age would panic for it.
+fn is_low_order_point(recipient: &str) -> bool {
+    let key = bech32::decode(recipient).ok().and_then(|(_prefix, data)| <[u8; 32]>::try_from(data).ok());
+    key.is_some_and(|key| x25519_dalek::x25519([1; 32], key) == [0; 32])
+}
+
 /// Whether `recipient` is an SSH key, or has the form `age1NAME1DATA`. The data never contains a 1.
 fn needs_plugin(recipient: &str) -> bool {
     let plugin = recipient.strip_prefix("age1").and_then(|rest| rest.rsplit_once('1'));
-    recipient.starts_with("ssh-") || plugin.is_some_and(|(name, _data)| name != "pq")
+    recipient.starts_with("ssh-")
+        || plugin.is_some_and(|(name, _data)| name != "pq" && !name.contains([',', ' ', '\n']))
 }
 
 impl fmt::Display for Recipient {

@@ -182,12 +182,14 @@ async fn the_timeline_of_a_rehearsal_is_reported_and_never_restored_unasked() {
 async fn a_requested_base_fails_with_the_cause_while_the_log_cannot_be_stored() {
     let backups = Backups::in_directory();
     let plane = start(&backups, &SMALLEST).await;
+    let admin = client(&plane.kubeconfig()).await;
     plane.until_backup("the first base", |backup| backup.latest_revision.is_some()).await;
+    backups.until_stored(create_secret(&admin, "default", "stored").await).await;
 
     // The store can then be listed, but takes no segment.
     let log = backups.file(&backups.catalog().await.timelines[0], "log").await;
     let read_only = ReadOnly::mount(&log);
-    create_secret(&client(&plane.kubeconfig()).await, "default", "unstored").await;
+    create_secret(&admin, "default", "unstored").await;
 
     let (code, output, errors) = plane.command(&["backup", "create"]).await;
     drop(read_only);

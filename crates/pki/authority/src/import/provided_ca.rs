@@ -53,6 +53,8 @@ pub(super) enum KeyDefect {
 /// Why a certificate file cannot be used. The message follows the file's name, and includes the cause.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CaDefect {
+    #[error("it has no complete PEM certificate; convert other formats with `openssl x509 -in FILE`")]
+    NotPem,
     #[error("it has an invalid certificate: {0}")]
     Malformed(x509_parser::nom::Err<X509Error>),
     #[error("it expired on {0}; renew it first")]
@@ -122,6 +124,10 @@ impl ProvidedCa {
         now: OffsetDateTime,
     ) -> Result<Option<Self>, CaDefect> {
         let blocks: Vec<_> = blocks(text).filter(|block| block.tag() == "CERTIFICATE").collect();
+        if blocks.is_empty() {
+            return Err(CaDefect::NotPem);
+        }
+
         let mut all = Vec::new();
         for block in &blocks {
             let (_, certificate) = parse_x509_certificate(block.contents()).map_err(CaDefect::Malformed)?;

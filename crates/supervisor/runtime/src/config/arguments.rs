@@ -76,11 +76,11 @@ impl ContainerArguments {
     }
 }
 
-/// Reads and parses a values file, which can also be a pipe such as `/dev/stdin`.
+/// Reads and parses a values file, which can also be a pipe. As in Helm, `-` is the standard input.
 fn read(path: &Path, defaults: &Document) -> Result<Document, ConfigError> {
     let name = path.display().to_string();
     let mut content = Vec::new();
-    let size = File::open(path)
+    let size = File::open(if path == Path::new("-") { Path::new("/dev/stdin") } else { path })
         .and_then(|file| file.take(MAX_FILE_SIZE + 1).read_to_end(&mut content))
         .map_err(|error| ConfigError::new(&name, format!("cannot read the values file: {error}")))?;
     ensure(size as u64 <= MAX_FILE_SIZE, &name, "a values file can have at most 1 MiB")?;

@@ -49,7 +49,8 @@ impl Document {
             })?;
 
         let mut documents = Vec::new();
-        for document in parsed {
+        for mut document in parsed {
+            make_integers(&mut document);
             match document {
                 Value::Object(keys) => documents.push(Self(keys)),
                 Value::Null => {}
@@ -156,6 +157,21 @@ struct Resolved {
     keys: Map<String, Value>,
     /// The keys that apply only to Pods, and differ from their defaults.
     changed_pod_only_keys: Vec<String>,
+}
+
+/// Turns numbers such as `3.0` and `7e3` into integers. Helm does not tell them apart.
+fn make_integers(value: &mut Value) {
+    match value {
+        Value::Object(keys) => keys.values_mut().for_each(make_integers),
+        Value::Array(items) => items.iter_mut().for_each(make_integers),
+        Value::Number(number) if number.is_f64() => {
+            // A whole `f64` is displayed without a fraction.
+            if let Some(integer) = number.as_f64().and_then(|it| it.to_string().parse::<i64>().ok()) {
+                *number = integer.into();
+            }
+        }
+        _ => {}
+    }
 }
 
 fn merge(base: &mut Map<String, Value>, later: Map<String, Value>) {

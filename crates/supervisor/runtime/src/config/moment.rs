@@ -12,7 +12,7 @@ pub enum InvalidTime {
     NoZone,
     /// The text has another format, or names a day that does not exist.
     #[error(
-        "expected an existing date with a time and a zone, such as 2026-12-24T18:30:00Z; GNU \
+        "expected an existing date in a form such as 2026-12-24T18:30:00Z; GNU \
          `date -Iseconds -d TEXT` converts other forms"
     )]
     Format,
@@ -20,7 +20,7 @@ pub enum InvalidTime {
 
 /// Parses RFC 3339, ISO 8601 with a zone, and the format of `date -R` and `kubectl describe`.
 pub fn parse_time(text: &str) -> Result<OffsetDateTime, InvalidTime> {
-    let text = text.trim();
+    let text = &text.trim().replace(" UTC", "Z");
     let parsed = text.parse::<Timestamp>().or_else(|_| rfc2822::parse(text).map(|it| it.timestamp()));
     match parsed {
         Ok(time) => {
