@@ -3,7 +3,7 @@
 //! Pilothouse logs no secrets. These rules cover what upstream components log at a high verbosity,
 //! and what operators put into arguments, environment variables and URLs.
 
-use regex_lite::{Regex, RegexBuilder};
+use regex::bytes::{Regex, RegexBuilder};
 use serde_json::{Map, Value};
 
 const REDACTED: &str = "[REDACTED]";
@@ -34,9 +34,12 @@ pub(crate) struct Redactor {
 }
 
 impl Redactor {
-    pub(crate) fn new() -> Result<Self, regex_lite::Error> {
+    pub(crate) fn new() -> Result<Self, regex::Error> {
         let compile = |rule: &str| {
-            RegexBuilder::new(&rule.replace("NAME", SENSITIVE_NAME)).case_insensitive(true).build()
+            RegexBuilder::new(&rule.replace("NAME", SENSITIVE_NAME))
+                .case_insensitive(true)
+                .unicode(false)
+                .build()
         };
         let rules = RULES.iter().map(|rule| compile(rule)).collect::<Result<_, _>>()?;
         Ok(Self { rules, sensitive_name: compile(r"^[\w./-]*NAME$")? })
@@ -45,9 +48,11 @@ impl Redactor {
     /// Returns `text` with every match of [`RULES`] redacted.
     pub(crate) fn text(&self, text: &str) -> String {
         let replacement = format!("${{keep}}{REDACTED}");
-        self.rules
-            .iter()
-            .fold(text.to_owned(), |text, rule| rule.replace_all(&text, &replacement).into_owned())
+        let mut redacted = text.as_bytes().to_vec();
+        for rule in &self.rules {
+            redacted = rule.replace_all(&redacted, replacement.as_bytes()).into_owned();
+        }
+        String::from_utf8_lossy(&redacted).into_owned()
     }
 
     /// Redacts every string of a JSON document, and the values of all environment variables.
@@ -64,8 +69,9 @@ impl Redactor {
         // In a list of arguments such as `["--token", "abc"]`, the credential follows its flag.
         let mut follows_sensitive_flag = false;
         for item in items {
-            let is_sensitive_flag =
-                item.as_str().is_some_and(|it| it.starts_with('-') && self.sensitive_name.is_match(it));
+            let is_sensitive_flag = item
+                .as_str()
+                .is_some_and(|it| it.starts_with('-') && self.sensitive_name.is_match(it.as_bytes()));
             self.field(item, follows_sensitive_flag);
             follows_sensitive_flag = is_sensitive_flag;
         }
@@ -81,7 +87,8 @@ impl Redactor {
         // value can be a credential, whatever its name.
         let is_variable = fields.contains_key("name") && fields.len() == 2;
         for (name, field) in fields {
-            let is_sensitive = (is_variable && name == "value") || self.sensitive_name.is_match(name);
+            let is_sensitive =
+                (is_variable && name == "value") || self.sensitive_name.is_match(name.as_bytes());
             self.field(field, is_sensitive);
         }
     }

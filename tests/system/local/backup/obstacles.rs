@@ -187,8 +187,8 @@ async fn a_requested_base_fails_with_the_cause_while_the_log_cannot_be_stored() 
     backups.until_stored(create_secret(&admin, "default", "stored").await).await;
 
     // The store can then be listed, but takes no segment.
-    let log = backups.file(&backups.catalog().await.timelines[0], "log").await;
-    let read_only = ReadOnly::mount(&log);
+    let segment = backups.file(&backups.catalog().await.timelines[0], "log/any").await;
+    let read_only = ReadOnly::mount(segment.parent().unwrap());
     create_secret(&admin, "default", "unstored").await;
 
     let (code, output, errors) = plane.command(&["backup", "create"]).await;
