@@ -154,6 +154,12 @@ const PACKAGES: &[Package] = &[
         is_installed: || find("protoc").is_some(),
     },
     Package {
+        name: "libprotobuf-dev",
+        purpose: "has the standard definitions that etcd-client imports",
+        needs: &[Need::Protobuf],
+        is_installed: || Path::new("/usr/include/google/protobuf/descriptor.proto").exists(),
+    },
+    Package {
         name: "prometheus",
         purpose: "evaluates the alerts and the dashboard's queries",
         needs: &[Need::Prometheus],
