@@ -58,7 +58,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 fn prepare(name: &str, arguments: &Arguments) -> Result<Command> {
     let has_argo_cd = arguments.line.iter().any(|word| word.contains("argo-cd"));
     let fixtures: &[Fixture] = match name {
-        "election" | "failures" | "idle" | "peak-writes" | "wake" => &[],
+        "election" | "failures" | "idle" | "peak-writes" | "proxy" | "wake" => &[],
         "upgrade" => &[Fixture::PreviousServers],
         "backup" | "restore" => &[Fixture::Minio],
         "fleet" => &[
@@ -74,7 +74,7 @@ fn prepare(name: &str, arguments: &Arguments) -> Result<Command> {
 
     let (workspace, release) = (Workspace::read()?, Release::pinned(DEFAULT_KUBERNETES)?);
     let mut command = benchmarks();
-    if name == "backup" {
+    if ["backup", "proxy"].contains(&name) {
         use_binaries(&mut command, &workspace, &arguments.profile)?;
     } else {
         let mut needs = [&[Need::Root, Need::Images, Need::Nodes][..], &requirements_of(fixtures)].concat();

@@ -271,7 +271,11 @@ impl InstanceStatus {
     pub fn reported_by(self, document: StatusDocument, now: OffsetDateTime) -> Self {
         let problems = document.all_problems(now);
         let reachable_nodes = document.reachable_nodes();
-        let reason = if document.ready || document.not_ready_reason.is_empty() {
+        // Its Pod is Ready, but no request succeeds.
+        let holds_requests = document.holds_requests();
+        let reason = if holds_requests {
+            "it cannot read from etcd; requests wait for etcd's only member".to_owned()
+        } else if document.ready || document.not_ready_reason.is_empty() {
             document.reason
         } else {
             document.not_ready_reason
@@ -282,7 +286,7 @@ impl InstanceStatus {
         let reported = Self {
             cause: if has_exited { Cause::Exited } else { Cause::Waiting },
             state: RowState::Reported(document.state),
-            ready: document.ready,
+            ready: document.ready && !holds_requests,
             reason,
             since: Some(document.signals.unready_since.unwrap_or(document.since)),
             last_observation: document.last_observation,

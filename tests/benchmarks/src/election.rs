@@ -1,4 +1,5 @@
-//! Kills the etcd leader with spare CPU time. Only one side is installed at a time, because two fill two cores.
+//! Kills the etcd leader with spare CPU time, without and with many CRDs. Only one side is installed at a time,
+//! because two fill two cores.
 
 use anyhow::Result;
 use management_cluster::ComponentVersions;
@@ -10,11 +11,12 @@ use crate::results::Results;
 use crate::side::{Installation, Kind};
 use crate::timeout::run_for_about;
 
-/// More than elsewhere, because the election timeout is random. The kubelet's backoff doubles with each kill.
+/// For each size. More than elsewhere, because the election timeout is random. The kubelet's backoff doubles
+/// with each kill of a member.
 const KILLS: u8 = 5;
 
 pub(crate) async fn run() -> Result<()> {
-    run_for_about(8, Box::pin(measure())).await
+    run_for_about(20, Box::pin(measure())).await
 }
 
 async fn measure() -> Result<()> {
@@ -27,6 +29,11 @@ async fn measure() -> Result<()> {
         let tenant = installation.run(async |side| {
             for _ in 0..KILLS {
                 Failure::EtcdLeader.hit(side).await?.record("etcd-leader", &mut results);
+            }
+
+            side.install_crds().await?;
+            for _ in 0..KILLS {
+                Failure::EtcdLeader.hit(side).await?.record("crds/etcd-leader", &mut results);
             }
             Ok(())
         });

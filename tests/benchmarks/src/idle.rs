@@ -1,4 +1,4 @@
-//! Compares the idle cost of the default install with that of plain Pods.
+//! Compares the idle cost of the default install with that of plain Pods, without and with many CRDs.
 //!
 //! Both sides run at the same time, so that the machine's drift affects them equally. Each side has
 //! its own node, so that the work of a kubelet and a container runtime belongs to one side.
@@ -28,7 +28,7 @@ const EMPTY_NODE: u8 = 2;
 const NODE_PROGRAMS: [&str; 3] = ["kubelet", "containerd", "containerd-shim"];
 
 pub(crate) async fn run() -> Result<()> {
-    run_for_about(6, Box::pin(measure())).await
+    run_for_about(10, Box::pin(measure())).await
 }
 
 async fn measure() -> Result<()> {
@@ -48,23 +48,36 @@ async fn measure() -> Result<()> {
         values: &[],
     });
     with_both(both, async |[plain, ours]| {
-        sleep(SETTLE_TIME).await;
-        let (empty, first, second) =
-            tokio::try_join!(usage_of_node(cluster, EMPTY_NODE), usage_of(plain), usage_of(ours))?;
-
         let mut results = Results::of_this_run();
-        for (side, (pods, node)) in [(plain, first), (ours, second)] {
-            results.add(side.kind, "millicores", pods.millicores + node.millicores - empty.millicores);
-            results.add(side.kind, "millicores-in-pods", pods.millicores);
-            results.add(side.kind, "memory", pods.memory + node.memory - empty.memory);
-            results.add(side.kind, "memory-in-pods", pods.memory);
-            results.add(side.kind, "pods", side.plane.pods as f64);
-        }
+        compare([plain, ours], "", &mut results).await?;
+
+        tokio::try_join!(plain.install_crds(), ours.install_crds())?;
+        compare([plain, ours], "crds/", &mut results).await?;
         results.publish("idle")
     })
     .await?;
 
     nodes.finish().await;
+    Ok(())
+}
+
+/// Measures both sides once they have settled. `prefix` begins the name of each quantity.
+async fn compare([plain, ours]: [&Side<'_>; 2], prefix: &str, results: &mut Results) -> Result<()> {
+    sleep(SETTLE_TIME).await;
+    let (empty, first, second) =
+        tokio::try_join!(usage_of_node(plain.plane.cluster, EMPTY_NODE), usage_of(plain), usage_of(ours))?;
+
+    for (side, (pods, node)) in [(plain, first), (ours, second)] {
+        for (quantity, value) in [
+            ("millicores", pods.millicores + node.millicores - empty.millicores),
+            ("millicores-in-pods", pods.millicores),
+            ("memory", pods.memory + node.memory - empty.memory),
+            ("memory-in-pods", pods.memory),
+            ("pods", side.plane.pods as f64),
+        ] {
+            results.add(side.kind, &format!("{prefix}{quantity}"), value);
+        }
+    }
     Ok(())
 }
 

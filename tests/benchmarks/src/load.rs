@@ -89,6 +89,8 @@ impl Observation {
         let began = report.marks.first().map_or(0.0, |mark| mark.at);
         let failures = report.requests.iter().filter(|it| matches!(it.outcome, Outcome::Failed(_)));
         let last_failure = failures.map(|it| it.ended.as_secs_f64() - began).fold(0.0, f64::max);
+        let slowest =
+            report.requests.iter().map(|it| it.ended.saturating_sub(it.begun)).max().unwrap_or_default();
 
         for (quantity, value) in [
             ("seconds", self.time.as_secs_f64()),
@@ -99,6 +101,7 @@ impl Observation {
             ("failed-writes", report.failed_writes() as f64),
             ("last-failure", last_failure),
             ("write-gap", report.longest_write_gap.seconds),
+            ("slowest-request", slowest.as_secs_f64()),
             ("controller-wait", report.longest_wait_for_controllers()),
         ] {
             results.add(self.kind, &format!("{action}/{quantity}"), value);

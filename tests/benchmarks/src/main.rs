@@ -5,6 +5,7 @@ mod backup;
 mod baseline;
 mod cleanup;
 mod conformance;
+mod crds;
 mod election;
 mod failures;
 mod fleet;
@@ -13,6 +14,7 @@ mod load;
 mod machine;
 mod page;
 mod peak_writes;
+mod proxy;
 mod restore;
 mod results;
 mod sample;
@@ -47,6 +49,8 @@ enum Command {
     Election,
     /// Measure the highest rate of writes
     PeakWrites,
+    /// Compare the proxy for etcd with direct connections, on this machine
+    Proxy(proxy::Arguments),
     /// Measure the CPU and memory use of an idle default install
     Idle,
     /// Measure how long a write takes to reach the backup
@@ -76,6 +80,7 @@ async fn main() -> Result<()> {
         Command::Failures(options) => failures::run(options).await,
         Command::Election => election::run().await,
         Command::PeakWrites => peak_writes::run().await,
+        Command::Proxy(options) => proxy::run(options).await,
         Command::Idle => idle::run().await,
         Command::Backup => backup::run().await,
         Command::Restore => restore::run().await,

@@ -31,6 +31,7 @@ fn current_and_filled() -> Result<(String, String)> {
     let blocks = [
         ("machine", tables::machines(&saved)),
         ("compared", tables::compared(&saved)),
+        ("proxy", tables::proxy(&saved)),
         ("alone", tables::alone(&saved)),
         ("conformance", conformance::summary()?),
     ];

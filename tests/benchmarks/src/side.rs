@@ -7,11 +7,12 @@ use anyhow::{Context as _, Error, Result};
 use base_names::Component;
 use management_cluster::{ComponentVersions, ManagementCluster};
 use serde::{Deserialize, Serialize};
-use test_harness::eventually;
 use test_harness::hosted::{Helm, HostedApi, HostedPlane, PodView, Release, Tenant, TestNodes, helm_binary};
+use test_harness::{Plane as _, eventually};
 use tokio::time::Instant;
 
 use crate::baseline::{self, Baseline, Images};
+use crate::crds;
 
 /// Much longer than any install or change takes.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(300);
@@ -152,6 +153,11 @@ impl Side<'_> {
         }
         self.until_deleted(NAMESPACE).await;
         Ok(())
+    }
+
+    /// Installs [`crds::COUNT`] CRDs.
+    pub(crate) async fn install_crds(&self) -> Result<()> {
+        crds::install(&self.plane.admin().await.map_err(Error::msg)?.client).await
     }
 
     /// Waits until a namespace of the hosted cluster is gone.

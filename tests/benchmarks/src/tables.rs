@@ -11,22 +11,46 @@ type Saved = BTreeMap<&'static str, Results>;
 /// A benchmark, one of its quantities, the row's title, and the number of decimals.
 type Row = (&'static str, &'static str, &'static str, usize);
 
-const COMPARED: [Row; 15] = [
+const COMPARED: [Row; 22] = [
     ("upgrade", "install/seconds", "Install (s)", 0),
     ("upgrade", "upgrade/seconds", "Upgrade Kubernetes (s)", 0),
     ("upgrade", "upgrade/failed-requests", "Failed requests meanwhile", 0),
     ("failures", "controller/controller-wait", "Leading controller killed: controllers pause (s)", 1),
     ("failures", "api-server/failed-requests", "API server killed: failed requests", 0),
     ("failures", "etcd-leader/write-gap", "etcd leader killed: writes pause (s)", 1),
-    ("failures", "etcd-leader-saturated/write-gap", "The same at peak writes (s)", 1),
+    ("failures", "etcd-leader/slowest-request", "Slowest request meanwhile (s)", 1),
+    ("failures", "etcd-leader-saturated/write-gap", "etcd leader killed at peak writes: writes pause (s)", 1),
+    ("failures", "etcd-leader-saturated/slowest-request", "Slowest request meanwhile (s)", 1),
     ("failures", "etcd-leader-saturated/failed-requests", "Failed writes meanwhile", 0),
     ("failures", "node/last-failure", "Node dead: requests fail for (s)", 0),
     ("election", "etcd-leader/write-gap", "etcd leader killed with spare CPU: writes pause (s)", 1),
+    ("election", "etcd-leader/slowest-request", "Slowest request meanwhile (s)", 1),
     ("election", "etcd-leader/failed-requests", "Failed requests meanwhile", 0),
+    ("election", "crds/etcd-leader/write-gap", "The same with 500 CRDs: writes pause (s)", 1),
+    ("election", "crds/etcd-leader/slowest-request", "Slowest request meanwhile (s)", 1),
     ("peak-writes", "writes-per-second", "Peak writes per second", 0),
     ("idle", "millicores", "Idle CPU (millicores)", 0),
     ("idle", "memory", "Idle memory (MiB)", 0),
+    ("idle", "crds/millicores", "Idle CPU with 500 CRDs (millicores)", 0),
+    ("idle", "crds/memory", "Idle memory with 500 CRDs (MiB)", 0),
     ("idle", "pods", "Pods", 0),
+];
+
+const PROXY: [Row; 14] = [
+    ("proxy", "kill/write-gap", "etcd leader killed: writes pause (s)", 2),
+    ("proxy", "kill/resume", "Of that, after the election (s)", 2),
+    ("proxy", "kill/slowest-request", "Slowest request meanwhile (s)", 1),
+    ("proxy", "crds/kill/write-gap", "The same with 500 CRDs: writes pause (s)", 2),
+    ("proxy", "crds/kill/resume", "Of that, after the election (s)", 2),
+    ("proxy", "crds/kill/slowest-request", "Slowest request meanwhile (s)", 1),
+    ("proxy", "stop/write-gap", "Planned stop of the leader: writes pause (s)", 2),
+    ("proxy", "stop/slowest-request", "Slowest request meanwhile (s)", 2),
+    ("proxy", "stop/failed-requests", "Failed requests in all 50 stops", 0),
+    ("proxy", "writes-per-second", "Peak writes per second", 0),
+    ("proxy", "large-reads-per-second", "Reads of 900 kB per second", 0),
+    ("proxy", "lists/small-read-p99", "A small read during lists of 10 MB, 99th percentile (ms)", 0),
+    ("proxy", "crds/server-memory", "kube-apiserver's memory with 500 CRDs (MiB)", 0),
+    ("proxy", "crds/supervisor-memory", "Its supervisor's memory (MiB)", 0),
 ];
 
 const ALONE: [Row; 13] = [
@@ -48,7 +72,7 @@ const ALONE: [Row; 13] = [
 const NOT_MEASURED: &str = "Not measured";
 
 pub(crate) fn benchmarks() -> BTreeSet<&'static str> {
-    COMPARED.iter().chain(&ALONE).map(|(benchmark, ..)| *benchmark).collect()
+    COMPARED.iter().chain(&PROXY).chain(&ALONE).map(|(benchmark, ..)| *benchmark).collect()
 }
 
 /// Says when and where the results were measured, with one sentence for each machine and day.
@@ -58,18 +82,28 @@ pub(crate) fn machines(saved: &Saved) -> String {
     Vec::from_iter(sentences).join("\n")
 }
 
-/// The table of the rows that have a baseline.
+/// The table of the rows whose baseline is plain Pods.
 pub(crate) fn compared(saved: &Saved) -> String {
-    table(
-        "| Benchmark | Measure | Plain Pods | Pilothouse | Ratio |\n|---|---|--:|--:|--:|",
-        &COMPARED,
-        |row| {
-            let (benchmark, quantity, _, decimals) = *row;
-            let [plain, ours] = Kind::ALL.map(|kind| saved[benchmark].sample(kind, quantity));
-            let Some((plain, ours)) = plain.zip(ours) else { return format!("{NOT_MEASURED} | |") };
-            format!("{} | {} | {}", plain.summary(decimals), ours.summary(decimals), ratio(ours, plain))
-        },
-    )
+    with_baseline(saved, "Plain Pods", &COMPARED)
+}
+
+/// The table of the rows whose baseline is an API server with direct connections to etcd.
+pub(crate) fn proxy(saved: &Saved) -> String {
+    with_baseline(saved, "Direct", &PROXY)
+}
+
+fn with_baseline(saved: &Saved, baseline: &str, rows: &[Row]) -> String {
+    let header = format!("| Benchmark | Measure | {baseline} | Pilothouse | Ratio |\n|---|---|--:|--:|--:|");
+    table(&header, rows, |row| {
+        let (benchmark, quantity, _, decimals) = *row;
+        match Kind::ALL.map(|kind| saved[benchmark].sample(kind, quantity)) {
+            [Some(plain), Some(ours)] => {
+                format!("{} | {} | {}", plain.summary(decimals), ours.summary(decimals), ratio(ours, plain))
+            }
+            [None, Some(ours)] => format!("| {} |", ours.summary(decimals)),
+            [_, None] => format!("{NOT_MEASURED} | |"),
+        }
+    })
 }
 
 /// The table of the rows that have none.

@@ -1,6 +1,7 @@
 //! Reads etcd directly, because an API server's cache could still show data that etcd has lost.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use base_names::Component;
 use etcd_api::etcd_client_for_address;
@@ -38,11 +39,17 @@ impl EtcdCredentials {
         let servers = plane.replicas(Component::KubeApiserver).await;
         let server = servers.iter().find(|server| server.child.is_some()).ok_or("no API server runs")?;
         let copy = Self(tempfile::tempdir().unwrap());
+
+        // Only the supervisor uses these files, so no flag names them.
+        let serving_ca = PathBuf::from(server.flag("client-ca-file")?);
+        let runtime = serving_ca.ancestors().nth(2).ok_or("the trust bundles are in no runtime directory")?;
         let TlsFiles { authority, certificate, key } = copy.files();
-        for (flag, path) in
-            [("etcd-cafile", authority), ("etcd-certfile", certificate), ("etcd-keyfile", key)]
-        {
-            base_fs::write_private(&path, &server.file(flag)?).unwrap();
+        for (original, path) in [
+            ("trust/etcd.crt", authority),
+            ("certificates/apiserver-etcd-client/tls.crt", certificate),
+            ("certificates/apiserver-etcd-client/tls.key", key),
+        ] {
+            base_fs::write_private(&path, &server.file_at(&runtime.join(original))?).unwrap();
         }
         Ok(copy)
     }

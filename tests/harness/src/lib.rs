@@ -88,8 +88,8 @@ pub use lease_history::{LeaseHistory, LeaseTerm};
 pub use leftovers::{assert_no_processes_left, processes_of};
 pub use listener::Listener;
 pub use load::{
-    Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
-    assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
+    Load, assert_controllers_resumed, assert_leader_crash, assert_no_delays, assert_no_disruption,
+    assert_no_failures, assert_planned_etcd_change,
 };
 pub use local::{
     LocalPlane, NetworkFault, PacketDelay, SMALLEST, START_TIMEOUT, SmallVolume, in_own_namespaces,

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base_names::timings::REQUEST_TIMEOUT;
 use management_cluster::ManagementCluster;
 use test_load::{Disruption, Report, Settings, WorkSummary};
 
@@ -39,14 +40,6 @@ const MAX_CONTROLLER_WAIT_SECONDS: f64 = 12.5;
 /// The longest measured gap was 1.1 s, and an etcd election takes up to 2 s. A longer gap means
 /// that a connection was lost silently.
 const MAX_GAP_SECONDS: f64 = 3.0;
-/// The failed writes allowed per etcd leadership transfer (`docs/design/etcd.md#planned-stops`).
-const FAILED_WRITES_PER_TRANSFER: u64 = 2;
-/// The failed writes allowed when etcd is scaled down to one member.
-///
-/// The last member to leave is removed while it runs, which fails the writes in flight to it. At 50
-/// writes/s, that failed 2 writes. The worst of seven runs with an extra leadership transfer failed
-/// 5.
-const FAILED_WRITES_SCALING_TO_ONE: u64 = 5;
 
 /// Load that runs until [`Self::finish`] or [`Self::report`] is called.
 pub struct Load {
@@ -59,12 +52,22 @@ pub struct Load {
 impl Load {
     /// Starts a light load that outlasts faults and restarts. Returns once requests succeed.
     pub async fn on(plane: &impl Plane) -> Self {
+        Self::on_with(plane, light(plane.admin_kubeconfig().await)).await
+    }
+
+    /// Like [`Self::on`], with clients that wait for as long as kube-apiserver does.
+    pub async fn patient(plane: &impl Plane) -> Self {
+        let settings = light(plane.admin_kubeconfig().await);
+        Self::on_with(plane, Settings { request_timeout: REQUEST_TIMEOUT, ..settings }).await
+    }
+
+    async fn on_with(plane: &impl Plane, settings: Settings) -> Self {
         let address =
             eventually("the API has an address", PROGRESS_TIMEOUT, async || plane.api_address().await).await;
         let settings = Settings {
             servers: vec![address.socket.to_string()],
             check_timeout: 2 * PROGRESS_TIMEOUT,
-            ..light(plane.admin_kubeconfig().await)
+            ..settings
         };
         Self::start_in(address.enter().unwrap(), settings).await
     }
@@ -211,27 +214,12 @@ async fn run_in<T: Send + 'static>(
     }
 }
 
-/// Asserts that etcd leadership `transfers` failed only a few writes and caused no long delay.
-pub fn assert_leader_transfers(report: &Report, transfers: u64) {
-    assert_only_writes_failed(report, FAILED_WRITES_PER_TRANSFER * transfers);
-    assert_short_delays(report);
-}
-
-/// Asserts that scaling etcd down to one member failed only a few writes and caused no long delay.
-pub fn assert_scaled_to_one_member(report: &Report) {
-    assert_only_writes_failed(report, FAILED_WRITES_SCALING_TO_ONE);
-    assert_short_delays(report);
-}
-
 /// Asserts that a crash of the etcd leader failed at most the in-flight write of each client.
 ///
 /// On a CPU-starved machine, nine writes of twenty clients failed.
 pub fn assert_leader_crash(report: &Report) {
     let clients = (report.load.clients + report.load.fresh_clients) as u64;
-    assert_only_writes_failed(report, clients + report.excused_writes());
-}
-
-fn assert_only_writes_failed(report: &Report, max: u64) {
+    let max = clients + report.excused_writes();
     assert_eq!((report.failed_reads(), report.failed_watches()), (0, 0), "{}", report.text());
     assert!(report.failed_writes() <= max, "more than {max} writes failed: {}", report.text());
 }
@@ -242,6 +230,13 @@ fn assert_only_writes_failed(report: &Report, max: u64) {
 pub fn assert_no_failures(report: &Report) {
     let failed = (report.failed_reads(), report.failed_writes(), report.failed_watches());
     assert_eq!(failed, (0, report.excused_writes(), 0), "{}", report.text());
+}
+
+/// Asserts that a planned change of etcd failed no request, not even during a stall, and caused no long delay.
+pub fn assert_planned_etcd_change(report: &Report) {
+    let failed = (report.failed_reads(), report.failed_writes(), report.failed_watches());
+    assert_eq!(failed, (0, 0, 0), "{}", report.text());
+    assert_short_delays(report);
 }
 
 /// Asserts that no request failed, and that neither clients nor controllers had a long delay.
@@ -317,23 +312,16 @@ mod tests {
     }
 
     #[test]
-    fn a_new_etcd_leader_may_fail_only_a_few_writes() {
-        let moved: fn(&Report) = |report| assert_leader_transfers(report, 1);
-        for assertion in [moved, assert_leader_crash] {
-            assert!(rejects_failures(assertion, Operation::Read, 1, 0));
-            assert!(rejects_failures(assertion, Operation::Watch, 1, 0));
-            assert!(!rejects_failures(assertion, Operation::Write, 2, 0));
-            assert!(rejects_failures(assertion, Operation::Write, 3, 0));
+    fn only_a_crash_of_the_etcd_leader_may_fail_a_few_writes() {
+        for operation in Operation::ALL {
+            assert!(rejects_failures(assert_planned_etcd_change, operation, 1, 1), "{operation:?}");
         }
-        assert!(rejects_failures(moved, Operation::Write, 3, 1));
-        assert!(!rejects_failures(assert_leader_crash, Operation::Write, 3, 1), "a stall explains one");
-    }
 
-    #[test]
-    fn scaling_to_one_member_may_fail_only_a_few_writes() {
-        assert!(!rejects_failures(assert_scaled_to_one_member, Operation::Write, 5, 0));
-        assert!(rejects_failures(assert_scaled_to_one_member, Operation::Write, 6, 0));
-        assert!(rejects_failures(assert_scaled_to_one_member, Operation::Read, 1, 0));
+        assert!(rejects_failures(assert_leader_crash, Operation::Read, 1, 0));
+        assert!(rejects_failures(assert_leader_crash, Operation::Watch, 1, 0));
+        assert!(!rejects_failures(assert_leader_crash, Operation::Write, 2, 0));
+        assert!(rejects_failures(assert_leader_crash, Operation::Write, 3, 0));
+        assert!(!rejects_failures(assert_leader_crash, Operation::Write, 3, 1), "a stall explains one");
     }
 
     #[test]
@@ -348,8 +336,7 @@ mod tests {
     #[test]
     fn a_long_delay_fails_without_a_failed_request() {
         rejects_long_delays(assert_no_disruption);
-        rejects_long_delays(|report| assert_leader_transfers(report, 1));
-        rejects_long_delays(assert_scaled_to_one_member);
+        rejects_long_delays(assert_planned_etcd_change);
     }
 
     fn rejects_long_delays(assertion: fn(&Report)) {

@@ -3,6 +3,7 @@
 //! Everything goes through /proc, so it works the same on one machine and in a Pod.
 
 use std::net::Ipv4Addr;
+use std::path::Path;
 
 use base_process::ProcessHandle;
 
@@ -50,7 +51,12 @@ impl Replica {
 
     /// Reads the file that one of the child's flags names.
     pub fn file(&self, flag: &str) -> Result<Vec<u8>, String> {
-        self.read(&format!("root{}", self.flag(flag)?))
+        self.file_at(Path::new(&self.flag(flag)?))
+    }
+
+    /// Reads the file that the child sees at the absolute `path`.
+    pub fn file_at(&self, path: &Path) -> Result<Vec<u8>, String> {
+        self.read(&format!("root{}", path.display()))
     }
 
     /// Returns the address of a port on the replica's loopback interface.

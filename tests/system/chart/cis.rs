@@ -30,6 +30,8 @@ type Check = (&'static str, &'static str, Rule, &'static str);
 const ENABLED: &str = "enable-admission-plugins";
 const DISABLED: &str = "disable-admission-plugins";
 const STDOUT: &str = "The log goes to stdout, so your log collector sets the retention.";
+const SOCKET: &str =
+    "kube-apiserver uses a private Unix socket, and its supervisor has mutual TLS with etcd.";
 const SCRAPED: &str = "Prometheus scrapes this port. It requires authentication.";
 
 const API_SERVER: &[Check] = &[
@@ -60,10 +62,10 @@ const API_SERVER: &[Check] = &[
     ("1.2.20", "request-timeout", Set, ""),
     ("1.2.21", "service-account-lookup", Lacks("false"), ""),
     ("1.2.22", "service-account-key-file", Set, ""),
-    ("1.2.23", "etcd-certfile etcd-keyfile", Set, ""),
+    ("1.2.23", "etcd-certfile etcd-keyfile", Set, SOCKET),
     ("1.2.24", "tls-cert-file tls-private-key-file", Set, ""),
     ("1.2.25", "client-ca-file", Set, ""),
-    ("1.2.26", "etcd-cafile", Set, ""),
+    ("1.2.26", "etcd-cafile", Set, SOCKET),
     ("1.2.27, 1.2.28", "encryption-provider-config", Set, "The provider is secretbox or KMS v2."),
     (
         "1.2.29",

@@ -9,7 +9,7 @@ use k8s_openapi::api::node::v1::RuntimeClass;
 use kube::api::{Api, DeleteParams, ListParams, PostParams};
 use serde_json::json;
 use test_harness::hosted::{HostedPlane, Release, Tenant, TestNodes, with_release_on};
-use test_harness::{Load, assert_leader_transfers, client, eventually, without_warnings};
+use test_harness::{Load, assert_planned_etcd_change, client, eventually, without_warnings};
 
 const PODS: usize = 14;
 const TIMEOUT: Duration = Duration::from_secs(240);
@@ -23,7 +23,7 @@ async fn every_pod_is_replaced_behind_a_dns_cache_of_an_hour() {
         plane.release.change(&["--set=pods.annotations.replaced=once"]).await;
         without_warnings(plane, plane.release.wait()).await.unwrap();
         let report = load.finish("every Pod replaced").await;
-        assert_leader_transfers(&report, 1);
+        assert_planned_etcd_change(&report);
 
         // No member and no API server has a correct address from DNS or from an open connection.
         plane.force_delete(Component::Etcd).await;
@@ -53,7 +53,7 @@ async fn etcd_is_replaced_with_dns_alone_under_a_runtime_class() {
             plane.release.wait().await.unwrap();
         };
         without_warnings(plane, rollout).await;
-        assert_leader_transfers(&load.finish("etcd replaced with DNS alone").await, 1);
+        assert_planned_etcd_change(&load.finish("etcd replaced with DNS alone").await);
     })
     .await;
 }
@@ -68,7 +68,7 @@ async fn wrong_or_missing_hints_fail_no_request() {
         tenant.kubectl(&["label", "services", "--all", "app.kubernetes.io/instance-"]).await.unwrap();
         plane.roll(Component::Etcd, TIMEOUT).await;
         plane.release.wait().await.unwrap();
-        assert_leader_transfers(&load.finish("wrong and missing hints").await, 1);
+        assert_planned_etcd_change(&load.finish("wrong and missing hints").await);
     })
     .await;
 }

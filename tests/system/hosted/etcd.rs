@@ -22,9 +22,7 @@ use pod_tracker::PodTracker;
 use test_harness::hosted::{
     HostedApi, HostedPlane, PodView, Release, Tenant, TestNodes, chart, with_release_on,
 };
-use test_harness::{
-    Instance, Load, Status, assert_leader_transfers, assert_scaled_to_one_member, eventually,
-};
+use test_harness::{Instance, Load, Status, assert_planned_etcd_change, eventually};
 use test_load::{Mix, Settings};
 use tokio::time::Instant;
 
@@ -189,8 +187,7 @@ impl<'a> EtcdTest<'a> {
         let what = format!("missing etcd image, recovered {:.0?} after the fix", started.elapsed());
         let report = load.finish(&what).await;
 
-        // The leader is replaced last, so leadership has not moved.
-        assert_leader_transfers(&report, 0);
+        assert_planned_etcd_change(&report);
         let seen = tracker.observations();
         assert_eq!((seen.replaced, seen.max_unavailable), (vec![stuck.clone(), stuck.clone()], 1));
         let untouched = |pods: &[PodView]| -> Vec<String> {
@@ -215,11 +212,7 @@ impl<'a> EtcdTest<'a> {
         let what =
             format!("etcd scaled from {from} to {to} in {took:.0?}, led by {leader} and then by {now}");
         let report = load.finish(&what).await;
-        if to == 1 {
-            assert_scaled_to_one_member(&report);
-        } else {
-            assert_leader_transfers(&report, u64::from(leader != now));
-        }
+        assert_planned_etcd_change(&report);
     }
 
     /// Kills a departing member before it can leave, so that the leader has to remove it.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base_names::Component;
 use management_cluster::ComponentVersions;
 use test_harness::hosted::{HostedPlane, Release, TestNodes, node_of, older_clusters, with_release_on};
-use test_harness::{Load, assert_leader_transfers, eventually};
+use test_harness::{Load, assert_planned_etcd_change, eventually};
 use tokio::time::Instant;
 
 const HA_PODS: usize = 14;
@@ -55,13 +55,13 @@ async fn works(plane: &HostedPlane<'_>) {
     .await;
     plane.until_healthy(TIMEOUT).await;
     let what = format!("supervisors from image volumes (after {:.1?})", started.elapsed());
-    assert_leader_transfers(&load.finish(&what).await, 1);
+    assert_planned_etcd_change(&load.finish(&what).await);
 
     let leads = node_of(&plane.etcd_leader().await);
     let load = Load::start(plane.cluster, leads % 3 + 1, plane.hosted).await;
     plane.drain(leads).await;
     plane.until_healthy(TIMEOUT).await;
-    assert_leader_transfers(&load.finish("the node of etcd's leader drained").await, 1);
+    assert_planned_etcd_change(&load.finish("the node of etcd's leader drained").await);
     plane.release.uninstall().await;
 }
 

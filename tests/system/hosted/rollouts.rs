@@ -8,8 +8,8 @@ use std::time::Duration;
 use base_names::Component;
 use test_harness::hosted::{HostedPlane, Release, TestNodes, node_of, with_release_on};
 use test_harness::{
-    Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
-    assert_no_disruption, assert_no_failures, assert_scaled_to_one_member, without_warnings,
+    Load, assert_controllers_resumed, assert_leader_crash, assert_no_delays, assert_no_disruption,
+    assert_no_failures, assert_planned_etcd_change, without_warnings,
 };
 use test_load::Report;
 use tokio::time::Instant;
@@ -49,7 +49,7 @@ async fn roll_every_component(plane: &HostedPlane<'_>) {
     // once.
     let rolled =
         under_load(plane, "etcd rolled", 1, async || plane.roll(Component::Etcd, READY_TIMEOUT).await);
-    assert_leader_transfers(&rolled.await, 1);
+    assert_planned_etcd_change(&rolled.await);
     without_disruption(plane, "controllers rolled", 1, async || {
         plane.roll(Component::KubeControllerManager, READY_TIMEOUT).await;
         plane.roll(Component::KubeScheduler, READY_TIMEOUT).await;
@@ -102,7 +102,7 @@ async fn scale_etcd_to_one_and_back(three_members: &HostedPlane<'_>) {
     let scaled = under_load(&one_member, "etcd scaled from 3 to 1", 1, async || {
         one_member.release.change(&["--set=etcd.replicas=1"]).await;
     });
-    assert_scaled_to_one_member(&scaled.await);
+    assert_planned_etcd_change(&scaled.await);
     without_disruption(three_members, "etcd scaled from 1 to 3", 1, async || {
         three_members.release.change(&["--set=etcd.replicas=3"]).await;
     })

@@ -7,7 +7,7 @@ use base_names::Component;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use test_harness::hosted::{HostedPlane, disk_of};
-use test_harness::{Load, Plane as _, SlowDisk, assert_leader_transfers, eventually};
+use test_harness::{Load, Plane as _, SlowDisk, assert_planned_etcd_change, eventually};
 use tokio::time::Instant;
 
 use super::installations::ETCD_METRICS;
@@ -71,7 +71,7 @@ pub(super) async fn roll(plane: &HostedPlane<'_>) {
 
     let took = started.elapsed();
     let report = load.finish(&format!("etcd rolled in {took:.0?}, its leadership moved once")).await;
-    assert_leader_transfers(&report, 1);
+    assert_planned_etcd_change(&report);
 
     let seen = tracker.observations();
     println!(

@@ -14,11 +14,6 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest time that etcd-backup takes to store its last changes after SIGTERM.
 pub const BACKUP_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time in which a stopping etcd answers its last writes. With a healthy disk, no write takes longer.
-///
-/// After that, a leader hands over, and the API servers' proxies close their idle connections.
-pub const ETCD_DRAIN_TIME: Duration = Duration::from_millis(250);
-
 /// The shortest `etcd.updateSettleTime`. A former leader's supervisor may still evict a Pod after one
 /// status check and one management API call (5 s). The new leader's settle time starts when it is
 /// elected, so the two supervisors never evict at the same time.

@@ -373,7 +373,8 @@ pub struct Signals {
     /// if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unresponsive: bool,
-    /// Whether an etcd member or etcd-backup works, but gets no response from a quorum of etcd. Omitted if false.
+    /// Whether the instance works, but gets no response from a quorum of etcd. An API server reports it while
+    /// it stays ready, so that requests wait for etcd's only member. Omitted if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub awaits_etcd: bool,
     /// Whether a defragmentation keeps an etcd member from serving. Omitted if false.
@@ -383,7 +384,7 @@ pub struct Signals {
     #[serde(skip_serializing_if = "Option::is_none", with = "time::serde::rfc3339::option")]
     #[cfg_attr(test, schemars(with = "Option<String>", extend("format" = "date-time")))]
     pub unready_since: Option<OffsetDateTime>,
-    /// The addresses of the etcd members that an API server's proxy can use. Omitted without a proxy.
+    /// The addresses of the etcd members that an API server's proxy can use. An adopted API server omits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usable_etcd_members: Option<Vec<IpAddr>>,
     /// Whether a rotation waits for this API server's scan of etcd for objects that need the old
@@ -519,9 +520,16 @@ impl StatusDocument {
         in_use.map(|in_use| &in_use.trusted)
     }
 
-    /// Returns whether the instance is ready, and is not asleep or waking.
+    /// Returns whether the instance is ready, and is not asleep, waking or holding its requests.
     pub fn is_serving(&self) -> bool {
-        self.ready && !matches!(self.state, State::Asleep | State::Waiting | State::Starting)
+        self.ready
+            && !self.holds_requests()
+            && !matches!(self.state, State::Asleep | State::Waiting | State::Starting)
+    }
+
+    /// Returns whether an API server is ready only so that its requests wait for etcd's only member.
+    pub fn holds_requests(&self) -> bool {
+        self.ready && self.component == Component::KubeApiserver && self.signals.awaits_etcd
     }
 
     /// Returns whether the instance serves at least as well as `least`. Unknown signals never count.

@@ -250,8 +250,8 @@ impl MemberClient {
         }
     }
 
-    /// Asks this member, which must be the leader, to transfer leadership. That can fail writes,
-    /// so a member that is about to stop uses a [`PendingTransfer`](crate::PendingTransfer) instead.
+    /// Asks this member, which must be the leader, to transfer leadership. It rejects writes meanwhile, which
+    /// the API servers' proxies send again.
     pub async fn transfer_leadership(&self, to: MemberId) -> Result<(), EtcdError> {
         let mut client = self.client.clone();
         self.request(CHANGE_TIMEOUT, "transfer leadership", client.move_leader(to.0)).await.map(drop)

@@ -34,6 +34,15 @@ pub async fn etcd_client_for_address(
     connect(&[format!("https://{address}")], tls(files)?.domain_name(name), Some(REQUEST_TIMEOUT)).await
 }
 
+/// Like [`etcd_client_for_address`], but without a request timeout.
+pub async fn etcd_client_for_address_without_timeout(
+    name: &str,
+    address: SocketAddr,
+    files: &TlsFiles,
+) -> Result<Client, ConnectError> {
+    connect(&[format!("https://{address}")], tls(files)?.domain_name(name), None).await
+}
+
 /// A client for an etcd on the same machine. It has no timeouts and sends no pings, because they could
 /// only close a connection to a slow etcd. The kernel closes the connection to a dead one.
 pub(crate) async fn local_client(endpoint: &str, files: &TlsFiles) -> Result<Client, ConnectError> {

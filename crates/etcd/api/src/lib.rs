@@ -14,7 +14,6 @@ mod data;
 mod error;
 mod objects;
 mod pages;
-mod pending_transfer;
 mod rejoin_lock;
 mod scan;
 mod usage;
@@ -22,10 +21,12 @@ mod usage;
 pub use client::{
     Access, Alarms, DEFRAGMENT_TIMEOUT, MemberClient, MemberStatus, SnapshotStream, URGENT_DEFRAGMENTATION,
 };
-pub use connect::{etcd_client, etcd_client_for_address, etcd_client_without_timeout};
+pub use connect::{
+    etcd_client, etcd_client_for_address, etcd_client_for_address_without_timeout,
+    etcd_client_without_timeout,
+};
 pub use data::ChangeReader;
 pub use error::{ConnectError, EtcdError, describe_error, is_certificate_rejection, is_denial};
 pub use pages::EtcdPages;
-pub use pending_transfer::{PendingTransfer, TransferError};
 pub use rejoin_lock::{LockAttempt, RejoinLock};
 pub use scan::RangeScan;

@@ -22,6 +22,7 @@ use crate::alarms::{CorruptAlarm, NoSpaceAlarm};
 use crate::child::{Child, Maintenance};
 use crate::cluster::{KnownMember, REQUEST_TIMEOUT, display_name};
 use crate::member::Member;
+use crate::membership::{best_successor, hand_over};
 use crate::quota::QuotaMonitor;
 use crate::status_line::StatusLine;
 use crate::volume::MIB;
@@ -32,9 +33,6 @@ const ALARM_INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often sizes are checked while a member needs defragmenting.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// The number of watch streams from which a member counts as serving an API server. An API server
-/// opens dozens of watch streams. A backup opens one, and can wait.
-const MIN_API_SERVER_STREAMS: u32 = 5;
 const FAILURE_CHECK: &str = "defragmentation";
 
 /// Runs until it is dropped.
@@ -180,7 +178,6 @@ impl SpaceManager<'_> {
         self.reset();
         self.corrupt.clear();
 
-        self.report_clients(status).await;
         if self.planner.capacity_matters(space(status)) {
             self.report_capacity().await;
         } else {
@@ -224,7 +221,7 @@ impl SpaceManager<'_> {
             DefragmentationAction::Defragment(id) => {
                 Box::pin(self.defragment(etcd, &view, &listed, id)).await;
             }
-            DefragmentationAction::MoveClients(id) => Box::pin(self.move_clients(etcd, &view, id)).await,
+            DefragmentationAction::HandOver => Box::pin(self.hand_over(etcd)).await,
             DefragmentationAction::Disarm => {
                 for &id in alarmed {
                     etcd.set_no_space_alarm(id, false).await?;
@@ -284,15 +281,6 @@ impl SpaceManager<'_> {
         });
     }
 
-    /// Tells the leader if API servers use this follower, once it is about to be defragmented.
-    async fn report_clients(&self, status: &MemberStatus) {
-        if self.planner.clients_matter(space(status))
-            && self.member.etcd.watch_streams().await.is_some_and(|count| count >= MIN_API_SERVER_STREAMS)
-        {
-            self.member.peer_status.update(|status| status.has_clients = true);
-        }
-    }
-
     /// The database size of each listed member that responds. `observe_health` fills in the rest.
     async fn observe_sizes(
         &self,
@@ -310,8 +298,6 @@ impl SpaceManager<'_> {
             votes: listed.started && !listed.learner,
             serves: false,
             defragmenting: false,
-            // The local member leads, and the API servers connect to the leader.
-            has_clients: listed.id == local.member,
             database: databases.get(&listed.id).copied(),
             capacity: None,
         });
@@ -342,7 +328,6 @@ impl SpaceManager<'_> {
                 space.serves = serving.contains(&known.name);
                 space.capacity = supervisor.capacity();
                 space.defragmenting = supervisor.defragmenting;
-                space.has_clients = supervisor.has_clients_to_move(&peer_status.current());
             }
         }
 
@@ -407,9 +392,10 @@ impl SpaceManager<'_> {
         maintenance.borrow_mut().defragmenting = None;
     }
 
-    /// Moves the clients of the member `id` away, unless the plan became stale while it was being
-    /// made. The next leader's supervisor carries on.
-    async fn move_clients(&mut self, etcd: &MemberClient, view: &SpaceView, id: MemberId) {
+    /// Transfers the leadership, unless the plan became stale while it was being made. The next leader's
+    /// supervisor carries on.
+    async fn hand_over(&mut self, etcd: &MemberClient) {
+        let successor = best_successor(self.member, self.child).await;
         let leads = etcd.confirm_leadership(REQUEST_TIMEOUT).await;
         let pods_change = {
             let maintenance = self.child.maintenance.borrow();
@@ -418,17 +404,10 @@ impl SpaceManager<'_> {
         if !leads || pods_change {
             return self.planner.canceled();
         }
+        // After a failure, the planner defragments the leader itself.
+        let Some(successor) = successor else { return self.planner.failed(self.started.elapsed()) };
 
-        if id == view.me {
-            self.restarts.request("moving the API servers to another member before this one is defragmented");
-            return self.record_result(Ok(()));
-        }
-
-        tracing::info!(
-            successor = %id,
-            "transferring leadership to a member that must restart before it is defragmented"
-        );
-        let result = etcd.transfer_leadership(id).await;
+        let result = hand_over(self.member, self.child, successor, "this member must be defragmented").await;
         if let Err(error) = &result {
             tracing::warn!(%error, "cannot transfer leadership");
         }

@@ -11,7 +11,7 @@ mod startup;
 pub(crate) mod version;
 
 pub(crate) use command_line::Start;
-pub(crate) use leadership::leave_slow_disk;
+pub(crate) use leadership::{best_successor, hand_over, leave_slow_disk};
 pub(crate) use reconcile::reconcile;
 pub(crate) use scale_down::remove_surplus;
 pub(crate) use startup::plan_start;

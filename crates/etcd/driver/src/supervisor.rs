@@ -248,7 +248,7 @@ impl EtcdSupervisor {
         tasks.spawn_local(membership::reconcile(member(), self.child()));
         tasks.spawn_local(health::monitor(member(), self.child(), restarts()));
         tasks.spawn_local(defrag::run(member(), self.child(), restarts()));
-        tasks.spawn_local(membership::leave_slow_disk(member(), self.child(), restarts()));
+        tasks.spawn_local(membership::leave_slow_disk(member(), self.child()));
         tasks.spawn_local(rollout::run(member(), self.child()));
         tasks.spawn_local(monitor_memory(member()));
         tasks.spawn_local(lost_volume::run(member(), self.child()));
@@ -287,9 +287,7 @@ impl Supervised for EtcdSupervisor {
     }
 
     async fn delay_shutdown(&self, progress: &dyn Progress) {
-        if let Some(handover) = Box::pin(shutdown::delay(&self.member, &self.child(), progress)).await {
-            self.tasks.borrow_mut().spawn_local(handover.run(Rc::clone(&self.member), self.child()));
-        }
+        Box::pin(shutdown::delay(&self.member, &self.child(), progress)).await;
 
         // Cancel the open health probe, because a stopping etcd waits for open calls.
         drop(self.child().probe.take());
@@ -348,7 +346,6 @@ impl Supervised for EtcdSupervisor {
         let has_crashed = member.status.signals().crashed;
         member.peer_status.update(|status| {
             status.defragmenting = false;
-            status.has_clients = false;
             status.heap_bytes = None;
             status.data_deleted = false;
             status.restarting_to_leave = self.restart_to_leave.get();

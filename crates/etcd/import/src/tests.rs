@@ -211,7 +211,7 @@ fn every_flag_that_differs_from_kubeadm_is_kept_or_named() {
         "--kubelet-certificate-authority", "--encryption-provider-config-automatic-reload",
         "--shutdown-watch-termination-grace-period", "--bind-address", "--tls-cert-file", "--tls-private-key-file",
         "--listen-client-http-urls", "--enable-grpc-gateway", "--peer-skip-client-san-verification",
-        "--listen-metrics-urls",
+        "--listen-metrics-urls", "--etcd-cafile", "--etcd-certfile", "--etcd-keyfile",
     ];
     let printed = Old::new(PLAIN, "{}", "{}").file;
     let page = include_str!("../../../../docs/reference/kubeadm-differences.md");

@@ -5,7 +5,7 @@
 //! progress. After a NOSPACE alarm, a quorum is enough. A member is skipped if little space would
 //! be reclaimed, or if its defragmentation could not finish.
 //!
-//! A large member that may have clients is restarted first, which moves them to another member.
+//! A large leader hands over first, which moves the API servers to another member.
 
 mod obstacle;
 
@@ -36,12 +36,9 @@ pub(crate) const NEAR_QUOTA_PERCENT: u64 = 80;
 pub(crate) const NEAR_QUOTA_FREE_PERCENT: u64 = 10;
 /// A database of at least this share of the quota would soon raise NOSPACE again.
 pub(crate) const STILL_FULL_PERCENT: u64 = 90;
-/// From this much data in use, a member with clients is restarted first. Its defragmentation would
-/// block them about as long as a restart of the leader pauses writes (0.7 s,
-/// `docs/design/etcd.md#planned-stops`).
-const RESTART_FIRST_BYTES: u64 = 100 * MIB;
-/// With fewer members, a restart would break the quorum.
-const MIN_MEMBERS_TO_RESTART: usize = 3;
+/// From this much data in use, a leader hands over first. Its defragmentation would block clients for a
+/// second.
+const HAND_OVER_BYTES: u64 = 100 * MIB;
 const MIB: u64 = 1024 * 1024;
 
 /// Thresholds for automatic defragmentation.
@@ -72,7 +69,6 @@ pub struct SpaceView {
 
 /// A member and its database.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct MemberSpace {
     /// The member ID.
     pub id: MemberId,
@@ -84,9 +80,6 @@ pub struct MemberSpace {
     pub serves: bool,
     /// Whether the member's supervisor reports a running defragmentation, including a manual one.
     pub defragmenting: bool,
-    /// Whether API servers may be connected to the member. They prefer the leader, but keep their
-    /// connections after a change of leader, and use a follower if the leader is too slow.
-    pub has_clients: bool,
     /// The database sizes, or `None` if the member did not respond.
     pub database: Option<DatabaseSpace>,
     /// The report of the member's supervisor, if there is one.
@@ -124,10 +117,8 @@ pub enum DefragmentationAction {
     /// Defragment this member, then call [`Defragmenter::finished`], [`Defragmenter::failed`] or
     /// [`Defragmenter::canceled`].
     Defragment(MemberId),
-    /// Move this member's clients away, then call the same methods. The local member restarts,
-    /// because only a graceful shutdown moves clients without failing their writes. Any other member
-    /// is made the leader, so that its own supervisor does the same.
-    MoveClients(MemberId),
+    /// Transfer the leadership, then call the same methods. The next leader defragments the local member.
+    HandOver,
     /// Disarm the NOSPACE alarm, because no serving member is nearly full.
     Disarm,
 }
@@ -153,8 +144,8 @@ pub struct Defragmenter {
 struct Run {
     member: MemberId,
     reason: DefragmentationReason,
-    /// Whether the run only moves the member's clients away.
-    moves_clients: bool,
+    /// Whether the run only transfers the leadership.
+    hands_over: bool,
 }
 
 /// A period in which nothing blocked defragmentation and the same members were serving.
@@ -181,8 +172,8 @@ struct LastRun {
     /// How many earlier defragmentations followed each other closely.
     streak: u32,
     outcome: RunOutcome,
-    /// Whether the run only moved the member's clients away.
-    moved_clients: bool,
+    /// Whether the run only transferred the leadership.
+    handed_over: bool,
 }
 
 /// How a run has ended.
@@ -215,7 +206,7 @@ impl Defragmenter {
     ///
     /// A file shrinks only when it is defragmented. If this member becomes the leader, it thus backs
     /// off like its predecessor. Otherwise, a database that refills quickly would make one leader
-    /// after another restart.
+    /// after another hand over.
     pub fn observe_follower(&mut self, me: MemberId, file_bytes: u64, now: Duration) {
         let has_shrunk = file_bytes < self.own_file_bytes;
         self.own_file_bytes = file_bytes;
@@ -226,16 +217,10 @@ impl Defragmenter {
                 compacted_revision: None,
                 streak: 0,
                 outcome: RunOutcome::Succeeded,
-                moved_clients: false,
+                handed_over: false,
             };
             self.last.insert(me, run);
         }
-    }
-
-    /// Whether a member with this database should find out if it has clients.
-    pub fn clients_matter(&self, database: DatabaseSpace) -> bool {
-        database.used_bytes >= RESTART_FIRST_BYTES
-            && self.policy.is_some_and(|policy| policy_reason(policy, database).is_some())
     }
 
     /// Whether a member with this database should report its [`MemberCapacity`].
@@ -325,8 +310,7 @@ impl Defragmenter {
         now: Duration,
     ) -> DefragmentationPlan {
         let due: Vec<Candidate<'_>> = candidates.iter().copied().filter(|it| self.is_due(it, now)).collect();
-        let may_restart = self.may_restart(view, candidates);
-        let next = choose_next(view, &due, may_restart);
+        let next = choose_next(view, &due);
 
         let has_work = view.writes_stopped || !due.is_empty();
         if has_work && let Some(waiting_for) = blocker(view) {
@@ -356,7 +340,7 @@ impl Defragmenter {
         let run = Run {
             member: next.member.id,
             reason: next.reason,
-            moves_clients: next.moves_clients(may_restart),
+            hands_over: self.hands_over_first(view, candidates, next),
         };
         DefragmentationPlan { status, action: self.start(run) }
     }
@@ -394,19 +378,20 @@ impl Defragmenter {
         self.stable = None;
         self.running = Some(run);
 
-        if run.moves_clients {
-            DefragmentationAction::MoveClients(run.member)
+        if run.hands_over {
+            DefragmentationAction::HandOver
         } else {
             DefragmentationAction::Defragment(run.member)
         }
     }
 
-    /// Whether a member may be restarted before its defragmentation. A restart does not help while
-    /// writes are stopped anyway. After a failure, each next leader would fail the same way and
-    /// restart too.
-    fn may_restart(&self, view: &SpaceView, candidates: &[Candidate<'_>]) -> bool {
-        !view.writes_stopped
-            && view.members.len() >= MIN_MEMBERS_TO_RESTART
+    /// Whether `next` is a large leader, and gives up its clients first. That does not help while writes are
+    /// stopped anyway. After a failure, each next leader would fail the same way and hand over too.
+    fn hands_over_first(&self, view: &SpaceView, candidates: &[Candidate<'_>], next: Candidate<'_>) -> bool {
+        let is_large_leader = next.member.id == view.me && next.database.used_bytes >= HAND_OVER_BYTES;
+        is_large_leader
+            && !view.writes_stopped
+            && view.members.len() > 1
             && !candidates.iter().any(|it| self.has_failed(it.member.id))
     }
 
@@ -449,16 +434,15 @@ impl Defragmenter {
             self.tried.insert(run.member);
         }
 
-        let last =
-            LastRun { ended: now, compacted_revision, streak, outcome, moved_clients: run.moves_clients };
+        let last = LastRun { ended: now, compacted_revision, streak, outcome, handed_over: run.hands_over };
         self.last.insert(run.member, last);
     }
 
     /// Returns the [`LastRun::streak`] of a run that ends now.
     fn streak(&self, run: Run, now: Duration) -> u32 {
         let Some(last) = self.last.get(&run.member) else { return 0 };
-        // Moving the clients was only the first half of this run, so this is no repetition.
-        if last.moved_clients {
+        // The handover was only the first half of a run, so this is no repetition.
+        if last.handed_over {
             return 0;
         }
 
@@ -508,11 +492,6 @@ impl Defragmenter {
     /// Whether the backoff after the candidate's last run has passed.
     fn is_due(&self, candidate: &Candidate<'_>, now: Duration) -> bool {
         let Some(last) = self.last.get(&candidate.member.id) else { return true };
-
-        // Once its clients have moved, the member's defragmentation follows without a backoff.
-        if last.moved_clients && !candidate.member.has_clients {
-            return true;
-        }
         now.saturating_sub(last.ended) >= self.backoff(candidate.reason, last)
     }
 
@@ -540,44 +519,25 @@ impl<'a> Candidate<'a> {
         Obstacle::find(self.member.capacity, self.database.used_bytes)
     }
 
-    /// Whether the member's clients move away first. `may_restart` is [`Defragmenter::may_restart`].
-    fn moves_clients(&self, may_restart: bool) -> bool {
-        may_restart && self.member.has_clients && self.database.used_bytes >= RESTART_FIRST_BYTES
-    }
-
-    fn priority(&self, leader: MemberId, may_restart: bool) -> Priority<'a> {
-        let leads = self.member.id == leader;
-        let rank = match (self.moves_clients(may_restart), leads) {
-            (true, false) => Rank::RestartingFollower,
-            (true, true) => Rank::RestartingLeader,
-            (false, true) => Rank::Leader,
-            (false, false) => Rank::Follower,
-        };
-        Priority { rank, free_bytes: self.database.free_bytes(), name: Reverse(self.member.name.as_str()) }
+    fn priority(&self, leader: MemberId) -> Priority<'a> {
+        Priority {
+            follows: self.member.id != leader,
+            free_bytes: self.database.free_bytes(),
+            name: Reverse(self.member.name.as_str()),
+        }
     }
 }
 
 /// The candidate with the highest priority goes first. The fields are compared in this order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Priority<'a> {
-    rank: Rank,
+    follows: bool,
     free_bytes: u64,
     name: Reverse<&'a str>,
 }
 
-/// The kinds of candidates, from the last to go to the first. A member restarts to move its clients.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
-    RestartingFollower,
-    /// Its restart may make a restarting follower the leader without a transfer, which can fail a
-    /// write.
-    RestartingLeader,
-    Leader,
-    Follower,
-}
-
 /// Returns the member that goes next, among those that are `due` and have no obstacle.
-fn choose_next<'a>(view: &SpaceView, due: &[Candidate<'a>], may_restart: bool) -> Option<Candidate<'a>> {
+fn choose_next<'a>(view: &SpaceView, due: &[Candidate<'a>]) -> Option<Candidate<'a>> {
     // Followers report their capacity a little later than the leader. Until then they have an
     // obstacle, and the leader would go first although it should go last.
     let leader_waits = !view.writes_stopped && due.iter().any(|it| it.member.capacity.is_none());
@@ -586,7 +546,7 @@ fn choose_next<'a>(view: &SpaceView, due: &[Candidate<'a>], may_restart: bool) -
         .copied()
         .filter(|candidate| candidate.obstacle().is_none())
         .filter(|candidate| !(leader_waits && candidate.member.id == view.me))
-        .max_by_key(|candidate| candidate.priority(view.me, may_restart))
+        .max_by_key(|candidate| candidate.priority(view.me))
 }
 
 /// Returns the status if no candidate can go next: an obstacle, or else the backoff.

@@ -1,5 +1,5 @@
-//! Chooses the next leader, and decides when a member with a slow disk gives up its leadership and its
-//! clients (`docs/design/etcd.md#slow-disks`). No I/O.
+//! Chooses the next leader, and decides when a member with a slow disk gives up its leadership
+//! (`docs/design/etcd.md#slow-disks`). No I/O.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::quorum::has_quorum;
 
 /// A disk is much faster than another if it flushes this many times as fast.
 const MUCH_FASTER: u32 = 4;
-/// The first pause between two transfers by the same member. Even a failed transfer drops writes.
+/// The first pause between two transfers by the same member. A failed transfer pauses writes for a second.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The first period in which a member that has handed over does not relieve another slow leader.
 const COOLDOWN: Duration = Duration::from_mins(10);
@@ -17,9 +17,6 @@ const COOLDOWN: Duration = Duration::from_mins(10);
 const MAX_DOUBLINGS: u32 = 7;
 /// After this long without a transfer, both periods start at their first length again.
 const FORGET_AFTER: Duration = Duration::from_mins(48 * 60);
-/// How long the API servers' proxies need to find the new leader: a pause and a slow probe. Before
-/// that, they would take a restart for that of a leader, and cut off slow writes.
-const RESTART_AFTER: Duration = Duration::from_secs(4);
 
 /// Another voter that serves linearizable reads, and has therefore caught up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,29 +67,16 @@ pub struct HandoverView {
     pub disk: DiskMonitor,
     /// Whether the member is the leader.
     pub leads: bool,
-    /// When the running etcd last led. API servers stay connected to a former leader.
-    pub last_led: Option<Duration>,
     /// The number of voting members.
     pub voters: usize,
     /// The members that could take over.
     pub candidates: Vec<Successor>,
 }
 
-/// An action of a member with a slow disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Handover {
-    /// Transfer the leadership to this member.
-    Transfer(MemberId),
-    /// Restart etcd, because only a graceful shutdown moves clients without failing their writes.
-    Restart,
-}
-
 /// Remembers a member's transfers. It must outlive restarts of etcd.
 #[derive(Debug, Clone, Default)]
 pub struct HandoverPlanner {
     last: Option<LastHandover>,
-    /// Whether the member has transferred its leadership, but not yet restarted to move its clients.
-    owes_restart: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -103,9 +87,9 @@ struct LastHandover {
 }
 
 impl HandoverPlanner {
-    /// Returns the action to take now. `now` is the time on any monotonic clock.
-    pub fn plan(&mut self, view: &HandoverView, now: Duration) -> Option<Handover> {
-        if !view.disk.is_worth_leaving(now) {
+    /// Returns the member that must become the leader now. `now` is the time on any monotonic clock.
+    pub fn plan(&mut self, view: &HandoverView, now: Duration) -> Option<MemberId> {
+        if !view.leads || !view.disk.is_worth_leaving(now) {
             return None;
         }
 
@@ -118,28 +102,13 @@ impl HandoverPlanner {
             return None;
         }
 
-        // API servers stay connected to a former leader until it restarts.
-        if !view.leads {
-            // An etcd that has never led has no such connections to move.
-            let last_led = view.last_led?;
-            if now.saturating_sub(last_led) < RESTART_AFTER {
-                return None;
-            }
-            if std::mem::take(&mut self.owes_restart) {
-                return Some(Handover::Restart);
-            }
-        }
-
-        // A former leader gets here if it has lost an election, or if its restart was postponed. It
-        // restarts with the same backoff as a transfer, or the members could restart in turn.
         let successor = choose_successor(&faster)?;
         if successor.in_cooldown || self.is_within(RETRY_AFTER, now) {
             return None;
         }
 
         self.record_handover(now);
-        self.owes_restart = view.leads;
-        Some(if view.leads { Handover::Transfer(successor.id) } else { Handover::Restart })
+        Some(successor.id)
     }
 
     /// Whether the member has handed over recently. Its disk may be fast only while it does not lead.

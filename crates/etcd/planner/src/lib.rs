@@ -30,7 +30,7 @@ pub use defragmentation::{
 };
 pub use disk::{DiskMonitor, DiskState, HUNG_FLUSH, SLOW_FLUSH};
 pub use ids::{ClusterId, MemberId};
-pub use leadership::{Handover, HandoverPlanner, HandoverView, Successor, choose_successor};
+pub use leadership::{HandoverPlanner, HandoverView, Successor, choose_successor};
 pub use learners::{ClusterView, LEARNER_STALL_TIMEOUT, LearnerAction, LearnerMonitor};
 pub use lost_volume::{Placement, VolumeEvidence, VolumePolicy, VolumeVerdict};
 pub use observation::{

@@ -2,10 +2,12 @@
 //!
 //! Members leave one at a time: stopped members first, then the highest ordinal. A member stops
 //! before it is removed if the others keep quorum without it, because a graceful stop fails no
-//! request. Otherwise it is removed while it runs, which can fail a few writes. No I/O.
+//! request. Otherwise it is removed while it runs, after its clients have left. No I/O.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+
+use base_names::timings::health::FAILOVER;
 
 use crate::MemberId;
 use crate::quorum::{has_quorum, removal_is_safe};
@@ -39,6 +41,8 @@ pub struct SurplusView {
     pub surplus: Vec<SurplusMember>,
     /// The local member, which is the leader.
     pub me: MemberId,
+    /// For how long it has led.
+    pub led_for: Duration,
     /// The number of voting members.
     pub voters: usize,
     /// The voters that answer a linearizable read.
@@ -94,6 +98,10 @@ pub fn plan_removal(view: &SurplusView) -> Removal {
     }
 
     match (*id == view.me, view.successor) {
+        // The member may have led until just now, and a removal fails the writes that it forwards.
+        (false, _) if *runs && view.led_for < FAILOVER => {
+            Removal::Wait("the API servers to follow the new leader".to_owned())
+        }
         (false, _) => Removal::Remove(*id),
         (true, Some(successor)) => Removal::TransferLeadership(successor),
         (true, None) => Removal::Wait("a remaining member that can take over leadership".to_owned()),

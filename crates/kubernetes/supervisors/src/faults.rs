@@ -140,6 +140,25 @@ fn etcd_loses_its_quorum() {
 }
 
 #[test]
+fn the_only_etcd_member_is_replaced() {
+    let single = Situation { has_one_member: true, ..HEALTHY };
+    for run in runs(move |time| Situation { leader: (time >= 25.0).then_some(0), ..single }) {
+        run.holds("no eviction relies on an API server", run.last_not_working.iter().all(|it| *it >= 25.0));
+        run.holds("the status says so in time", run.held_requests.iter().all(|it| *it <= 8.5));
+        run.keeps_an_endpoint();
+        run.closes_and_kills_nothing();
+    }
+}
+
+#[test]
+fn one_api_server_is_cut_off_from_the_only_etcd_member() {
+    for run in runs(|_| Situation { has_one_member: true, etcd_denies: [true, false], ..HEALTHY }) {
+        run.holds("it leaves the Service for good", run.last_ready[0] <= 8.5);
+        run.keeps_an_endpoint();
+    }
+}
+
+#[test]
 fn all_disks_are_slow() {
     for run in [0.5, 1.0, 2.0, 3.0]
         .into_iter()
@@ -159,6 +178,7 @@ fn a_slow_leader_hands_over_and_finishes_its_requests() {
         ..27.0 => Situation { members: [3.0, 0.0, 0.0], leader: Some(1), ..HEALTHY },
         _ => Situation { leader: Some(1), ..HEALTHY },
     }) {
+        run.holds("the watches follow", run.watches_moved.iter().all(|it| (20.0..30.0).contains(it)));
         run.closes_and_kills_nothing();
     }
 }

@@ -1,20 +1,16 @@
 //! Connects to healthy backends, for callers that speak a protocol with them.
 
 use std::net::SocketAddr;
-use std::rc::Rc;
 
 use tokio::net::TcpStream;
 
-use crate::proxy::failures::ConnectFailures;
 use crate::proxy::forward::{connect_to_any, until_lost};
 use crate::proxy::monitor::{Backends, Monitor};
-use crate::proxy::routing::DisconnectAfter;
 
 /// Resolves and probes backends like a [`Proxy`](crate::proxy::Proxy), but has no listener.
 #[derive(Debug)]
 pub struct Balancer {
     monitor: Monitor,
-    failures: ConnectFailures,
 }
 
 impl Balancer {
@@ -23,11 +19,9 @@ impl Balancer {
     pub fn start<B: Backends + 'static>(
         kind: &'static str,
         backends: B,
-        disconnect_after: DisconnectAfter,
         report: impl Fn(&str) + 'static,
     ) -> Self {
-        let monitor = Monitor::start(kind, backends, disconnect_after, report);
-        Self { failures: ConnectFailures::new(Rc::clone(&monitor.usage), None), monitor }
+        Self { monitor: Monitor::start(kind, backends, report) }
     }
 
     /// Connects to a usable backend that is not in `tried`, and adds each attempt to `tried`.
@@ -38,7 +32,7 @@ impl Balancer {
         tried: &mut Vec<SocketAddr>,
     ) -> Option<(SocketAddr, TcpStream)> {
         let usable = self.monitor.routing.borrow().usable.clone();
-        connect_to_any(&usable, tried, sequence, &self.failures).await
+        connect_to_any(&usable, tried, sequence, &self.monitor.usage).await
     }
 
     /// Returns whether any backend is serving.

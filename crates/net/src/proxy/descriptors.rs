@@ -6,9 +6,9 @@ use std::sync::{Arc, LazyLock};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::sync::Semaphore;
 
-/// The upper limit on connections. Each uses two file descriptors and 16 KiB of buffers.
+/// The upper limit on connections. Each uses up to two file descriptors and 64 KiB of buffers.
 ///
-/// kube-apiserver opens one etcd connection per version of each resource, including custom
+/// kube-apiserver opens one connection to its etcd proxy per version of each resource, including custom
 /// resources (k8s.io/apiserver `pkg/storage/storagebackend/factory/etcd3.go`). Clusters that model
 /// cloud services as custom resources have thousands.
 const MAX_CONNECTIONS: u64 = 16_384;
@@ -18,11 +18,10 @@ const RESERVE: u64 = 160;
 /// The usual soft limit, assumed if getrlimit fails.
 const DEFAULT_LIMIT: u64 = 1024;
 /// What an operator can do when the connections are used up.
-pub(crate) const REMEDY: &str =
-    "Raise the file descriptor limit (ulimit -Hn) to allow up to 16384 connections";
+pub const REMEDY: &str = "Raise the file descriptor limit (ulimit -Hn) to allow up to 16384 connections";
 
 /// Returns the process-wide semaphore with one permit per connection.
-pub(crate) fn permits() -> Arc<Semaphore> {
+pub fn permits() -> Arc<Semaphore> {
     static PERMITS: LazyLock<Arc<Semaphore>> =
         LazyLock::new(|| Arc::new(Semaphore::new(connections(raised_limit()))));
     Arc::clone(&PERMITS)

@@ -1,6 +1,5 @@
 //! Accepts connections and forwards them to backends according to the current [`Routing`].
 
-use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -17,28 +16,20 @@ use tokio_util::sync::CancellationToken;
 
 use crate::proxy::accept::accept_connections;
 use crate::proxy::descriptors;
-use crate::proxy::failures::ConnectFailures;
-use crate::proxy::pool::LEADER_WAIT;
-use crate::proxy::routing::{Preference, Routing};
+use crate::proxy::routing::Routing;
+use crate::proxy::usage::Usage;
 use crate::tcp_options::{TcpKeepIdle, set_user_timeout};
 
 type RoutingReceiver = watch::Receiver<Routing>;
 
 /// How long a new connection waits for a usable backend.
 const BACKEND_WAIT: Duration = Duration::from_secs(5);
-/// The retry interval while the leader rejects connections or an election is in progress.
-const LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The buffer of each direction. gRPC writes up to 32 KiB at once, and a smaller buffer would split that.
+/// The buffer of each direction. It holds two TLS records of the largest size.
 const BUFFER_BYTES: usize = 32 * 1024;
 /// Timeout for connecting to a backend. Connecting takes one round trip, unless the backend's
 /// machine is down or its backlog is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The idle timeout for connections to a terminating backend that is slow. It covers the slowest
-/// etcd write: that waits for about three disk flushes, and etcd replaces a leader whose flushes
-/// take a second.
-const SLOW_DRAIN_IDLE: Duration = Duration::from_secs(3);
-/// TCP keepalive for clients, and for backends that do without [`FAST_KEEPALIVE`]. It frees the
-/// connections of a peer whose machine died.
+/// TCP keepalive for clients and standing connections. It frees those of a peer whose machine died.
 const SLOW_KEEPALIVE: TcpKeepalive = TcpKeepalive { idle_seconds: 30, interval_seconds: 10, probes: 3 };
 /// TCP keepalive for backends. A connection to a dead machine is closed within five seconds, even
 /// if it is idle and no health probe is running.
@@ -59,13 +50,6 @@ struct TcpKeepalive {
     probes: u32,
 }
 
-/// The backends that a new connection may try now.
-struct Candidates {
-    addresses: Vec<SocketAddr>,
-    /// The pause before the next attempt. With `None`, only a change of the routing causes one.
-    retry_after: Option<Duration>,
-}
-
 /// Chooses round-robin among the usable backends that were not tried yet.
 fn choose(usable: &[SocketAddr], tried: &[SocketAddr], sequence: usize) -> Option<SocketAddr> {
     let eligible: Vec<_> = usable.iter().filter(|backend| !tried.contains(backend)).collect();
@@ -75,23 +59,22 @@ fn choose(usable: &[SocketAddr], tried: &[SocketAddr], sequence: usize) -> Optio
 /// Forwards connections from `listener` until `stop` is canceled, then closes all open connections.
 /// Must be called in a `LocalSet`.
 pub async fn serve(listener: TcpListener, backends: watch::Receiver<Routing>, stop: CancellationToken) {
-    serve_with(listener, backends, stop, ConnectFailures::new(Rc::default(), None)).await;
+    serve_with(listener, backends, stop, Rc::default()).await;
 }
 
-/// Like [`serve`], and records failed connection attempts in `failures`.
+/// Like [`serve`], and records what the connections see in `usage`.
 pub(crate) async fn serve_with(
     listener: TcpListener,
     backends: watch::Receiver<Routing>,
     stop: CancellationToken,
-    failures: ConnectFailures,
+    usage: Rc<Usage>,
 ) {
-    let failures = Rc::new(failures);
     let mut sequence = 0_usize;
     let forward = |(client, _peer)| {
         sequence = sequence.wrapping_add(1);
         let backends = backends.clone();
-        let failures = Rc::clone(&failures);
-        async move { forward_connection(client, backends, sequence, &failures).await }
+        let usage = Rc::clone(&usage);
+        async move { forward_connection(client, backends, sequence, &usage).await }
     };
 
     let accept = async || listener.accept().await;
@@ -100,56 +83,30 @@ pub(crate) async fn serve_with(
 }
 
 async fn forward_connection(
-    client: TcpStream,
+    mut client: TcpStream,
     mut backends: RoutingReceiver,
     sequence: usize,
-    failures: &ConnectFailures,
+    usage: &Usage,
 ) -> io::Result<()> {
     keep_alive_slowly(&client);
-    let Some((address, backend)) = connect(&mut backends, sequence, failures).await else {
+    let Some((address, backend)) = connect(&mut backends, sequence, usage).await else {
         tracing::debug!("no backend became usable in time; closed client connection");
         return Ok(());
     };
 
-    let last_received = failures.usage.connected(address);
-    let last_active = Cell::new(Instant::now());
-    let mut client = InspectReader::new(client, |_: &[u8]| last_active.set(Instant::now()));
-    let mut backend = InspectReader::new(backend, |_: &[u8]| {
-        last_active.set(Instant::now());
-        last_received.set(last_active.get());
-    });
-
-    let drained = until_drained(backends.clone(), address, failures, &last_active);
-    let lost = until_lost(&mut backends, address);
+    let last_received = usage.connected(address);
+    let mut backend = InspectReader::new(backend, |_: &[u8]| last_received.set(Instant::now()));
     tokio::select! {
         copied = copy_bidirectional_with_sizes(&mut client, &mut backend, BUFFER_BYTES, BUFFER_BYTES) => {
             if copied.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
-                failures.usage.failed(address);
+                usage.failed(address);
             }
-            return copied.map(drop);
+            copied.map(drop)
         }
-        () = lost => tracing::debug!(backend = %address, "closed connection to lost backend"),
-        () = drained => {
-            tracing::debug!(backend = %address, "closed idle connection to terminating backend");
+        () = until_lost(&mut backends, address) => {
+            tracing::debug!(backend = %address, "closed connection to lost backend");
+            Ok(())
         }
-    }
-    Ok(())
-}
-
-/// Resolves when the backend is terminating, and has had enough time to answer the last request.
-async fn until_drained(
-    backends: RoutingReceiver,
-    address: SocketAddr,
-    failures: &ConnectFailures,
-    last_active: &Cell<Instant>,
-) {
-    loop {
-        failures.until_idle(address, last_active).await;
-        let answered_by = last_active.get() + SLOW_DRAIN_IDLE;
-        if !backends.borrow().slow_to_drain.contains(&address) || Instant::now() >= answered_by {
-            return;
-        }
-        tokio::time::sleep_until(answered_by).await;
     }
 }
 
@@ -158,29 +115,18 @@ async fn until_drained(
 async fn connect(
     backends: &mut RoutingReceiver,
     sequence: usize,
-    failures: &ConnectFailures,
+    usage: &Usage,
 ) -> Option<(SocketAddr, TcpStream)> {
-    let began = Instant::now();
-    let deadline = began + BACKEND_WAIT;
+    let deadline = Instant::now() + BACKEND_WAIT;
     loop {
-        let needs_leader = began.elapsed() < LEADER_WAIT;
-        let Candidates { addresses, retry_after } = candidates(&backends.borrow_and_update(), needs_leader);
-        let mut tried = Vec::new();
-        if let Some((backend, stream)) = connect_to_any(&addresses, &mut tried, sequence, failures).await {
+        let usable = backends.borrow_and_update().usable.clone();
+        if let Some((backend, stream)) = connect_to_any(&usable, &mut Vec::new(), sequence, usage).await {
             set_user_timeout(&stream, BACKEND_USER_TIMEOUT_MS);
             return Some((backend, stream));
         }
 
         // There was no candidate, or every attempt failed. Wait for the routing to change.
-        let until = retry_after.map_or(deadline, |pause| deadline.min(Instant::now() + pause));
-        let tries_again = match tokio::time::timeout_at(until, backends.changed()).await {
-            Ok(Ok(())) => true,
-            Ok(Err(_sender_gone)) => false,
-            Err(_elapsed) => Instant::now() < deadline,
-        };
-        if !tries_again {
-            return None;
-        }
+        tokio::time::timeout_at(deadline, backends.changed()).await.ok()?.ok()?;
     }
 }
 
@@ -189,28 +135,34 @@ pub(crate) async fn connect_to_any(
     candidates: &[SocketAddr],
     tried: &mut Vec<SocketAddr>,
     sequence: usize,
-    failures: &ConnectFailures,
+    usage: &Usage,
 ) -> Option<(SocketAddr, TcpStream)> {
     while let Some(backend) = choose(candidates, tried, sequence) {
         tried.push(backend);
-        match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(backend)).await {
-            Ok(Ok(stream)) => {
-                failures.accepted(backend);
-                let keepalive = if failures.fast_keepalive { FAST_KEEPALIVE } else { SLOW_KEEPALIVE };
-                keep_alive(&stream, keepalive);
-                return Some((backend, stream));
-            }
-            Ok(Err(error)) => {
+        match open(backend, FAST_KEEPALIVE).await {
+            Ok(stream) => return Some((backend, stream)),
+            Err(error) => {
                 tracing::debug!(%backend, %error, "cannot connect to backend");
-                failures.failed(backend, &error);
-            }
-            Err(_elapsed) => {
-                tracing::debug!(%backend, "timed out connecting to backend");
-                failures.usage.failed(backend);
+                usage.failed(backend);
             }
         }
     }
     None
+}
+
+/// Opens a connection that lasts through a short cut of the network. It fails when sent data stays
+/// unacknowledged for `patience`.
+pub async fn connect_standing(backend: SocketAddr, patience: Duration) -> io::Result<TcpStream> {
+    let stream = open(backend, SLOW_KEEPALIVE).await?;
+    set_user_timeout(&stream, patience.as_millis() as u32);
+    Ok(stream)
+}
+
+async fn open(backend: SocketAddr, keepalive: TcpKeepalive) -> io::Result<TcpStream> {
+    let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(backend)).await;
+    let stream = connected.map_err(|_elapsed| io::Error::from(io::ErrorKind::TimedOut))??;
+    keep_alive(&stream, keepalive);
+    Ok(stream)
 }
 
 /// Resolves when the routing says that the connections to `address` must be closed.
@@ -218,17 +170,6 @@ pub(crate) async fn until_lost(backends: &mut RoutingReceiver, address: SocketAd
     if backends.wait_for(|routing| routing.lost.contains(&address)).await.is_err() {
         // The sender is gone, which says nothing about this backend.
         std::future::pending::<()>().await;
-    }
-}
-
-/// Returns the backends to try now. While `needs_leader`, a follower is not accepted in place of a
-/// leader that is known or expected.
-fn candidates(routing: &Routing, needs_leader: bool) -> Candidates {
-    let retry_after = Some(LEADER_RETRY_INTERVAL);
-    match routing.preference {
-        Preference::Leader(leader) if needs_leader => Candidates { addresses: vec![leader], retry_after },
-        Preference::NextLeader if needs_leader => Candidates { addresses: Vec::new(), retry_after },
-        _ => Candidates { addresses: routing.usable.clone(), retry_after: None },
     }
 }
 

@@ -8,10 +8,8 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::proxy::failures::ConnectFailures;
 use crate::proxy::forward::serve_with;
 use crate::proxy::monitor::{Backends, Monitor};
-use crate::proxy::routing::DisconnectAfter;
 use crate::proxy::watch_handle::ProxyWatch;
 
 /// A loopback port that forwards to the serving backends. Dropping it closes all connections.
@@ -28,7 +26,6 @@ impl Proxy {
     pub fn start<B: Backends + 'static>(
         kind: &'static str,
         backends: B,
-        disconnect_after: DisconnectAfter,
         report: impl Fn(&str) + 'static,
     ) -> io::Result<Self> {
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
@@ -36,13 +33,12 @@ impl Proxy {
         let listener = TcpListener::from_std(listener)?;
         let address = listener.local_addr()?;
 
-        let monitor = Monitor::start(kind, backends, disconnect_after, report);
-        let mut failures = ConnectFailures::new(Rc::clone(&monitor.usage), disconnect_after.terminating);
-        failures.fast_keepalive = B::FAST_KEEPALIVE;
+        let monitor = Monitor::start(kind, backends, report);
 
         // Dropping the proxy aborts the task, so it needs no other way to stop.
         let never_canceled = CancellationToken::new();
-        let forwarding = serve_with(listener, monitor.routing.clone(), never_canceled, failures);
+        let forwarding =
+            serve_with(listener, monitor.routing.clone(), never_canceled, Rc::clone(&monitor.usage));
 
         Ok(Self {
             address,

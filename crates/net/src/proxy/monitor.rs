@@ -19,7 +19,7 @@ use crate::address_hints::{self, AddressHints};
 use crate::proxy::addresses::{LookupError, Resolved};
 use crate::proxy::pool::Pool;
 use crate::proxy::probe_log::ProbeLog;
-use crate::proxy::routing::{BackendState, DisconnectAfter, Routing};
+use crate::proxy::routing::{BackendState, Routing};
 use crate::proxy::usage::Usage;
 use crate::proxy::watch_handle::ProxyWatch;
 
@@ -36,12 +36,14 @@ pub trait Backends {
     /// Whether connections are short and go to all backends in turn. All backends then count as in
     /// use, so none is probed less often for having no connection.
     const USES_ALL: bool = false;
-    /// Whether the kernel closes an idle connection to a dead machine within 5 s instead of a minute. That
-    /// costs each connection a packet every 2 s.
-    const FAST_KEEPALIVE: bool = true;
 
     /// Resolves the current backends.
     fn resolve(&self) -> impl Future<Output = Result<Resolved<Self::Backend>, LookupError>>;
+
+    /// Returns where the clients' connections record what they see. Called once.
+    fn usage(&self) -> Rc<Usage> {
+        Rc::default()
+    }
 
     /// Resolves once the proxy has a client. Probes and lookups wait for this.
     fn until_needed(&self) -> impl Future<Output = ()> {
@@ -83,17 +85,16 @@ impl Monitor {
     pub fn start<B: Backends + 'static>(
         kind: &'static str,
         backends: B,
-        disconnect_after: DisconnectAfter,
         report: impl Fn(&str) + 'static,
     ) -> Self {
         let driver = Driver {
             kind,
             began: Instant::now(),
-            pool: Pool::new(disconnect_after, B::USES_ALL),
+            pool: Pool::new(B::USES_ALL),
             targets: BTreeMap::new(),
             doubted: BTreeSet::new(),
             lookup_error: None,
-            usage: Rc::default(),
+            usage: backends.usage(),
             routing: watch::Sender::default(),
             summary: watch::Sender::new("not resolved yet".to_owned()),
         };

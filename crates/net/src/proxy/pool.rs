@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use base_names::timings::{LeaseTimings, health};
+use base_names::timings::LeaseTimings;
+use base_names::timings::health::{self, FAILOVER};
 
-use crate::proxy::routing::{BackendState, DisconnectAfter, Preference, Routing};
+use crate::proxy::routing::{BackendState, Preference, Routing};
 
 /// The interval during a search for the leader, and the shortest pause between two probes.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,14 +25,16 @@ const LEADER_OVERDUE_AFTER: Duration = Duration::from_secs(1);
 const SLOW_TIMEOUT: Duration = LeaseTimings::UPSTREAM.renew_deadline;
 /// A backend is slow if two probes have passed late within this time. An election delays only one.
 const SLOW_WINDOW: Duration = SLOW_TIMEOUT.saturating_mul(3);
-/// How long new connections wait for the next leader. An election takes one to two seconds, or twice that
+/// How long new calls wait for the next leader. An election takes one to two seconds, or twice that
 /// after a split vote.
-pub(crate) const LEADER_WAIT: Duration = Duration::from_millis(3500);
+pub const LEADER_WAIT: Duration = Duration::from_millis(3500);
+/// How long new calls wait although a follower serves. A leader that is stopping hands over within this
+/// time, and drops what its followers forward meanwhile.
+const HANDOVER_WAIT: Duration = Duration::from_secs(1);
 
 /// The known backends, and the history of their probes.
 #[derive(Debug, Clone)]
 pub(crate) struct Pool {
-    disconnect_after: DisconnectAfter,
     known: BTreeMap<SocketAddr, Backend>,
     /// Set after the leader was lost, until another is known.
     leaderless: Option<Leaderless>,
@@ -41,11 +44,11 @@ pub(crate) struct Pool {
     uses_all: bool,
 }
 
-/// The wait for the next leader.
+/// The search for the next leader.
 #[derive(Debug, Clone, Copy)]
 struct Leaderless {
     former_leader: SocketAddr,
-    until: Duration,
+    since: Duration,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -124,9 +127,9 @@ impl Backend {
             && self.ended_at <= self.probed_at + PROMPT_WITHIN
     }
 
-    /// Records a probe that has passed. If it ends a failure that has lasted for `timeout`,
+    /// Records a probe that has passed. If it ends a failure that has lasted for [`FAILOVER`],
     /// `working_since` starts again.
-    fn record_pass(&mut self, state: &BackendState, timeout: Duration, now: Duration) {
+    fn record_pass(&mut self, state: &BackendState, now: Duration) {
         let is_prompt = *state != BackendState::Slow && now <= self.probed_at + PROMPT_WITHIN;
         if is_prompt {
             self.prompt_since.get_or_insert(self.probed_at);
@@ -136,7 +139,7 @@ impl Backend {
             self.last_late_pass = Some(now);
         }
 
-        let was_interrupted = self.failing_since.is_some_and(|since| now >= since + timeout);
+        let was_interrupted = self.failing_since.is_some_and(|since| now >= since + FAILOVER);
         if was_interrupted || self.state.is_none() {
             self.working_since = now;
         }
@@ -146,14 +149,13 @@ impl Backend {
         self.was_leader = *state == BackendState::Leader;
     }
 
-    /// Records a probe that has failed. `may_drain` means that a backend that is not serving keeps
-    /// its connections.
-    fn record_failure(&mut self, state: &BackendState, may_drain: bool) {
+    /// Records a probe that has failed.
+    fn record_failure(&mut self, state: &BackendState) {
         self.prompt_since = None;
 
         // A drain does not count toward the timeout of a backend that then stops responding.
         let stops_responding = !self.is_unresponsive() && matches!(state, BackendState::Unresponsive(_));
-        if self.failing_since.is_none() || (may_drain && stops_responding) {
+        if self.failing_since.is_none() || stops_responding {
             self.failing_since = Some(self.probed_at);
         }
     }
@@ -194,14 +196,8 @@ impl Failing {
 }
 
 impl Pool {
-    pub(crate) fn new(disconnect_after: DisconnectAfter, uses_all: bool) -> Self {
-        Self {
-            disconnect_after,
-            known: BTreeMap::new(),
-            leaderless: None,
-            last_received: BTreeMap::new(),
-            uses_all,
-        }
+    pub(crate) fn new(uses_all: bool) -> Self {
+        Self { known: BTreeMap::new(), leaderless: None, last_received: BTreeMap::new(), uses_all }
     }
 
     /// Replaces the set of backends. Backends that remain keep their state.
@@ -240,7 +236,7 @@ impl Pool {
     /// Returns when [`Self::advance`] must next be called apart from the regular ticks, if ever.
     pub(crate) fn wakes_at(&self, now: Duration) -> Option<Duration> {
         let backends = self.known.iter().flat_map(|(address, it)| self.deadlines(*address, it, now));
-        let end_of_leader_wait = self.leaderless.map(|it| it.until);
+        let end_of_leader_wait = self.leaderless.map(|it| it.since + LEADER_WAIT);
         backends.chain([end_of_leader_wait]).flatten().filter(|at| *at > now).min()
     }
 
@@ -270,7 +266,7 @@ impl Pool {
     /// Returns the time between the starts of two probes. A backend that responds late is never
     /// probed more often than a healthy one, except during the search for a leader.
     fn interval(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Duration {
-        if self.awaits_leader(now) {
+        if self.searches_leader(now) {
             return SEARCH_INTERVAL;
         }
 
@@ -318,10 +314,9 @@ impl Pool {
         let Some(backend) = self.known.get_mut(&address) else { return };
 
         if state.serves() {
-            backend.record_pass(&state, self.disconnect_after.unresponsive, now);
+            backend.record_pass(&state, now);
         } else {
-            let may_drain = self.disconnect_after.not_serving.is_none();
-            backend.record_failure(&state, may_drain);
+            backend.record_failure(&state);
         }
         backend.state = Some(state);
 
@@ -333,12 +328,12 @@ impl Pool {
         self.track_leader(leader, now);
     }
 
-    /// Starts or ends the wait for a leader. `before` was the leader before the latest observation.
+    /// Starts or ends the search for a leader. `before` was the leader before the latest observation.
     fn track_leader(&mut self, before: Option<SocketAddr>, now: Duration) {
         if self.leader().is_some() {
             self.leaderless = None;
         } else if let Some(former_leader) = before {
-            self.leaderless = Some(Leaderless { former_leader, until: now + LEADER_WAIT });
+            self.leaderless = Some(Leaderless { former_leader, since: now });
         }
     }
 
@@ -351,15 +346,14 @@ impl Pool {
             None => Preference::Any,
         };
 
-        let closes_idle_connections = self.disconnect_after.terminating.is_some();
         let used_backend_is_in_doubt =
             self.known.iter().any(|(address, it)| self.is_in_use(*address, it) && it.is_in_doubt(now));
 
         Routing {
+            known: self.known.keys().copied().collect(),
             usable: self.usable(),
             preference,
             lost: self.select(|address, it| self.is_lost(address, it, now)),
-            slow_to_drain: self.select(|_, it| closes_idle_connections && it.is_slow(now)),
             serving: self.any_serving(),
             stalled: awaits_leader || used_backend_is_in_doubt,
         }
@@ -379,7 +373,7 @@ impl Pool {
     /// Returns when to leave a former leader that sends nothing while another backend leads. That election
     /// shows that the peers have lost it too, so its timeout need not pass.
     ///
-    /// Returns `None` if this rule does not apply (`docs/design/etcd.md#leader-connections`).
+    /// Returns `None` if this rule does not apply (`docs/design/etcd-proxy.md#failed-members`).
     fn replaced_at(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Option<Duration> {
         let is_overdue = backend.is_probing && backend.is_unresponsive();
         if !backend.was_leader || !is_overdue || backend.is_slow(now) {
@@ -412,25 +406,23 @@ impl Pool {
         self.known.values().any(|other| other.serves() && failing.loses_to(other, now))
     }
 
-    /// Returns the timeouts of a failing backend. Returns `None` if it passes its probes, or if it
-    /// only reports that it is not serving and this proxy lets such backends drain.
+    /// Returns the timeouts of an unresponsive backend. One that reports that it is not serving may be
+    /// draining, and closes its connections itself.
     fn failure_of(&self, address: SocketAddr, backend: &Backend, now: Duration) -> Option<Failing> {
-        let since = backend.failing_since?;
-        let DisconnectAfter { unresponsive, not_serving, terminating } = self.disconnect_after;
-        let timeout = if backend.is_unresponsive() { unresponsive } else { not_serving? };
+        if !backend.is_unresponsive() {
+            return None;
+        }
 
-        // A stopping etcd rejects probes for up to 7 s, while it finishes its clients' requests.
-        let may_be_stopping = terminating.is_some() && !backend.is_unresponsive();
-        // A slow or stopping backend gets more time, unless it has stopped answering its clients.
-        let is_excused = (backend.is_slow(now) || may_be_stopping) && !self.is_silent(address, timeout, now);
+        // A slow backend gets more time, unless it has stopped answering its clients.
+        let is_excused = backend.is_slow(now) && !self.is_silent(address, FAILOVER, now);
         // A backend that is not prompt either is a quick replacement only for one that has stalled.
         let has_stalled = self.is_silent(address, health::STALL, now);
 
         Some(Failing {
-            since,
+            since: backend.failing_since?,
             was_leader: backend.was_leader,
-            against_prompt: if is_excused { SLOW_TIMEOUT } else { timeout },
-            against_slow: if has_stalled { timeout } else { SLOW_TIMEOUT },
+            against_prompt: if is_excused { SLOW_TIMEOUT } else { FAILOVER },
+            against_slow: if has_stalled { FAILOVER } else { SLOW_TIMEOUT },
         })
     }
 
@@ -448,16 +440,20 @@ impl Pool {
         self.uses_all || backend.leads() || self.has_connections(address)
     }
 
-    /// Returns whether new connections wait for the next leader. The wait is bounded, because the
-    /// leader may be unreachable from here.
-    fn awaits_leader(&self, now: Duration) -> bool {
-        let Some(Leaderless { former_leader, until }) = self.leaderless else { return false };
+    /// Returns whether the leader was lost a moment ago. The search is bounded, because the next leader may
+    /// be unreachable from here.
+    fn searches_leader(&self, now: Duration) -> bool {
+        self.leaderless.is_some_and(|it| now < it.since + LEADER_WAIT)
+    }
 
-        // Once the former leader is lost, the followers have served steadily. They have a leader
-        // then, so no election is coming.
-        let former = self.known.get(&former_leader);
-        let is_former_lost = former.is_some_and(|it| self.is_lost(former_leader, it, now));
-        now < until && !is_former_lost
+    /// Returns whether new calls wait for the next leader. They do until a backend shows that it has one.
+    fn awaits_leader(&self, now: Duration) -> bool {
+        let Some(Leaderless { former_leader, since }) = self.leaderless else { return false };
+
+        let has_leader = self.known.iter().any(|(address, backend)| {
+            backend.serves() && (*address == former_leader || backend.passed_at >= since + HANDOVER_WAIT)
+        });
+        self.searches_leader(now) && !has_leader
     }
 
     fn leader(&self) -> Option<SocketAddr> {

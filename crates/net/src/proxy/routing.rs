@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 /// The result of probing a backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,29 +37,17 @@ impl fmt::Display for BackendState {
     }
 }
 
-/// How long a backend may fail before its open connections are closed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DisconnectAfter {
-    /// The timeout for an unresponsive backend.
-    pub unresponsive: Duration,
-    /// The timeout for a backend that is not serving. Use `None` if draining backends report this.
-    pub not_serving: Option<Duration>,
-    /// The idle timeout for connections to a backend that rejects new connections. Use `None` if
-    /// its last requests may take long.
-    pub terminating: Option<Duration>,
-}
-
 /// Where new connections go, and which open connections are closed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Routing {
+    /// All backends.
+    pub known: Vec<SocketAddr>,
     /// The backends that new connections may use.
     pub usable: Vec<SocketAddr>,
-    /// The usable backend that new connections should prefer.
+    /// The usable backend that new calls should prefer.
     pub preference: Preference,
     /// The backends whose open connections are closed.
     pub lost: Vec<SocketAddr>,
-    /// The backends whose requests may take longer than [`DisconnectAfter::terminating`].
-    pub slow_to_drain: Vec<SocketAddr>,
     /// Whether the usable backends are known to be serving, rather than a last resort. This may be
     /// the only field that changes when the first backend starts serving, and waiters depend on it.
     pub serving: bool,
@@ -68,7 +55,7 @@ pub struct Routing {
     pub stalled: bool,
 }
 
-/// The preferred backend for a new connection.
+/// The preferred backend for a new call to etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Preference {
     /// All usable backends are equal.

@@ -32,7 +32,14 @@ impl Usage {
         last_received
     }
 
-    /// Records that a connection to `backend` was refused or has timed out.
+    /// Records that `backend` has sent something, if it is in use.
+    pub fn received(&self, backend: SocketAddr) {
+        if let Some(last_received) = self.open.borrow().get(&backend).and_then(Weak::upgrade) {
+            last_received.set(Instant::now());
+        }
+    }
+
+    /// Records that a connection to `backend` has failed, which causes a probe.
     pub fn failed(&self, backend: SocketAddr) {
         self.failed.borrow_mut().insert(backend);
         self.has_failed.notify_one();

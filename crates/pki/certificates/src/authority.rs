@@ -61,7 +61,7 @@ impl Authority {
                 "kube-apiserver --client-ca-file reloads it; --kubelet-certificate-authority, \
                  kube-controller-manager --root-ca-file and controller kubeconfigs need a restart"
             }
-            Self::Etcd => "etcd --trusted-ca-file and kube-apiserver --etcd-cafile need a restart",
+            Self::Etcd => "etcd --trusted-ca-file needs a restart; the API servers' supervisors reload it",
             Self::Internal => "supervisors reload it, to verify the certificate-authority",
             Self::EtcdPeer => "etcd --peer-trusted-ca-file needs a restart",
             Self::FrontProxy => "kube-apiserver --requestheader-client-ca-file reloads it",

@@ -20,17 +20,6 @@ pub fn etcd_prefix(user: &[String]) -> String {
     format!("/{}", given.as_deref().unwrap_or(base_names::DEFAULT_ETCD_PREFIX).trim_matches('/'))
 }
 
-/// The PEM files of the API server's etcd client.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EtcdClientFiles {
-    /// The CA of etcd's serving certificates. Read only at startup.
-    pub authority: PathBuf,
-    /// The client certificate. Read again for each new connection.
-    pub certificate: PathBuf,
-    /// The client's key.
-    pub key: PathBuf,
-}
-
 /// The PEM files that sign and verify ServiceAccount tokens. Read only at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceAccountFiles {
@@ -43,10 +32,8 @@ pub struct ServiceAccountFiles {
 /// The inputs of kube-apiserver's command line.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ApiserverFlags {
-    /// Client URLs of etcd: one Service, or every member.
-    pub etcd_endpoints: Vec<String>,
-    /// The etcd client's files.
-    pub etcd_client: EtcdClientFiles,
+    /// The socket of the supervisor's proxy to etcd.
+    pub etcd_socket: PathBuf,
     /// The listen address.
     pub bind_address: IpAddr,
     /// The listen port.
@@ -202,10 +189,7 @@ pub fn kube_apiserver(
 ) -> Result<Vec<String>, ArgumentError> {
     let mut arguments = Arguments::default();
     arguments
-        .set("etcd-servers", flags.etcd_endpoints.join(","))
-        .file("etcd-cafile", &flags.etcd_client.authority)
-        .file("etcd-certfile", &flags.etcd_client.certificate)
-        .file("etcd-keyfile", &flags.etcd_client.key)
+        .set("etcd-servers", format!("unix://{}", flags.etcd_socket.display()))
         .set("bind-address", flags.bind_address)
         .set("secure-port", flags.secure_port)
         .set("advertise-address", flags.advertise_address)

@@ -1,6 +1,7 @@
 //! Merges the user's extra arguments into the supervisor's flags, following a component's rules.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use crate::reserved::{self, Launcher, Reservation, Reserved};
 use crate::version::KubernetesVersion;
@@ -109,6 +110,15 @@ pub struct Flag {
     pub value: Option<String>,
 }
 
+impl fmt::Display for Flag {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.value {
+            Some(value) => write!(formatter, "--{}={value}", self.name),
+            None => write!(formatter, "--{}", self.name),
+        }
+    }
+}
+
 fn contains(flags: &[Flag], name: &str) -> bool {
     flags.iter().any(|flag| flag.name == name)
 }
@@ -171,13 +181,7 @@ impl Arguments {
     }
 
     fn render(self) -> Vec<String> {
-        self.flags
-            .into_iter()
-            .map(|Flag { name, value }| match value {
-                Some(value) => format!("--{name}={value}"),
-                None => format!("--{name}"),
-            })
-            .collect()
+        self.flags.iter().map(Flag::to_string).collect()
     }
 }
 

@@ -24,7 +24,7 @@ mod scheduler;
 pub mod skew;
 mod version;
 
-pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, etcd_prefix, kube_apiserver};
+pub use apiserver::{ApiserverFlags, ServiceAccountFiles, etcd_prefix, kube_apiserver};
 pub use argument::{ArgumentError, Flag, entries as flag_entries, flag_value, parse as parse_flags};
 pub use authentication::authentication_configuration;
 pub use cipher_suites::{CIPHER_FLAGS, check_cipher_suites, with_ecdsa_suites};

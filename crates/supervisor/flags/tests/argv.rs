@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use supervisor_flags::{
-    ApiserverFlags, CloudControllerManagerFlags, ControllerManagerFlags, EncryptionSettings, EtcdClientFiles,
-    EtcdFlags, InitialClusterState, KmsPlugin, KubernetesVersion, LeaderElectedFlags, RequestHeader,
-    SchedulerFlags, ServiceAccountFiles, TlsServerFiles,
+    ApiserverFlags, CloudControllerManagerFlags, ControllerManagerFlags, EncryptionSettings, EtcdFlags,
+    InitialClusterState, KmsPlugin, KubernetesVersion, LeaderElectedFlags, RequestHeader, SchedulerFlags,
+    ServiceAccountFiles, TlsServerFiles,
 };
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -33,12 +33,7 @@ fn server(profile: &str, authority: &str) -> TlsServerFiles {
 
 fn apiserver_flags() -> ApiserverFlags {
     ApiserverFlags {
-        etcd_endpoints: vec!["https://127.0.0.1:2379".into(), "https://127.0.0.1:2389".into()],
-        etcd_client: EtcdClientFiles {
-            authority: path("trust/etcd.crt"),
-            certificate: path("certificates/apiserver-etcd-client/tls.crt"),
-            key: path("certificates/apiserver-etcd-client/tls.key"),
-        },
+        etcd_socket: path("config/etcd.sock"),
         bind_address: LOOPBACK,
         secure_port: 6443,
         advertise_address: LOOPBACK,

@@ -91,20 +91,20 @@ impl NetworkFault {
     }
 
     /// Imitates a wrong path MTU: `processes` and their later children receive no packets of more than
-    /// 1,400 bytes from `port`. `directory` is the base name of a temporary mount point.
+    /// 1,400 bytes from `ports`. `directory` is the base name of a temporary mount point.
     ///
     /// # Panics
     /// If the kernel has no cgroup v1 `net_cls` controller.
     #[must_use]
-    pub fn drop_large_packets(processes: &[u32], port: u16, directory: &Path) -> Self {
-        let number = number();
+    pub fn drop_large_packets(processes: &[u32], ports: &[u16], directory: &Path) -> Self {
+        let (number, ports) = (number(), set(ports));
         let class = Class::of(processes, number, directory);
         let rules = format!(
             "chain output {{ type filter hook output priority 0
-               meta cgroup {number} tcp dport {port} ct mark set {number}
+               meta cgroup {number} tcp dport {{ {ports} }} ct mark set {number}
              }}
              chain input {{ type filter hook input priority 0
-               ct mark {number} tcp sport {port} meta length > 1400 drop
+               ct mark {number} tcp sport {{ {ports} }} meta length > 1400 drop
              }}"
         );
         Self::filter(number, &rules, Some(class))

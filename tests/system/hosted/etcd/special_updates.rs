@@ -5,7 +5,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 use test_harness::hosted::chart;
-use test_harness::{assert_leader_transfers, eventually};
+use test_harness::{Load, assert_no_failures, assert_planned_etcd_change, eventually};
 use tokio::time::Instant;
 
 use super::{CHANGED_ANNOTATION, EtcdTest, TIMEOUT};
@@ -57,7 +57,7 @@ impl EtcdTest<'_> {
             started.elapsed()
         );
         let report = load.finish(&what).await;
-        assert_leader_transfers(&report, 1);
+        assert_planned_etcd_change(&report);
     }
 
     async fn budget(&self, unavailable: u32) {
@@ -69,7 +69,7 @@ impl EtcdTest<'_> {
     /// Checks that a single member evicts itself when its settings change.
     pub(crate) async fn roll_single_member(&self) {
         let before = self.members().await;
-        let load = self.load().await;
+        let load = Load::patient(&self.plane(1)).await;
         let started = Instant::now();
         self.release
             .upgrade(&chart(), &["--set=etcd.replicas=1", "--set=etcd.pod.annotations.noted=alone"])
@@ -80,7 +80,8 @@ impl EtcdTest<'_> {
         })
         .await;
         self.until_listed(1).await;
-        load.finish(&format!("a single member of etcd replaced in {:.0?}", started.elapsed())).await;
+        let what = format!("a single member of etcd replaced in {:.0?}", started.elapsed());
+        assert_no_failures(&load.finish(&what).await);
     }
 
     /// Scales the StatefulSet to zero and back, as a user might overnight. This must be the last

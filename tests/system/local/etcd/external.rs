@@ -5,10 +5,11 @@ use std::time::Duration;
 use base_process::{Child, Output, Signal, Spawn};
 use base_status::Reason;
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, DeleteOptions, GetOptions, Permission};
-use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, ListParams, VersionMatch};
+use k8s_openapi::api::core::v1::{Event, Secret};
+use kube::api::{Api, ListParams, PostParams, VersionMatch};
 use net::tls::TlsFiles;
 use pki_certificates::RotationTarget::Encryption;
+use serde_json::json;
 use tempfile::TempDir;
 use test_harness::{
     Health, LocalPlane, Plane, SMALLEST, TestCa, client, component, create_secret, eventually, free_port,
@@ -111,6 +112,31 @@ pub(super) async fn until_rotation_waits_for(plane: &LocalPlane, text: &str) {
         if reason.as_ref().is_some_and(|it| it.contains(text)) { Ok(()) } else { Err(reason) }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_go_to_the_etcd_that_an_override_names() {
+    let mut plane = LocalPlane::planned(&[]);
+    let arguments =
+        |url: &str| format!("--set=apiServer.extraArgs={{--etcd-servers-overrides=/events#{url}}}");
+
+    // Any etcd that trusts the API server's certificate will do, so the control plane's own stands in.
+    plane.set_arguments(&SMALLEST);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+    let url = plane.instance("etcd-0").await.child_flag("advertise-client-urls").unwrap();
+    plane.stop().await;
+    plane.set_arguments(&[&SMALLEST[..], &[&arguments(&url)]].concat());
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+
+    let server = plane.instance(API_SERVER).await;
+    assert!(server.child_flag("etcd-servers-overrides").unwrap().starts_with("/events#unix://"));
+    assert!(server.details["etcdMembers1"].ends_with("is the leader"), "{server:?}");
+    let events = Api::<Event>::namespaced(client(&plane.kubeconfig()).await, "default");
+    let event = json!({"metadata": {"name": "noted"}, "involvedObject": {"namespace": "default"}});
+    events.create(&PostParams::default(), &serde_json::from_value(event).unwrap()).await.unwrap();
+    events.get("noted").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,8 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const API_SERVERS: [&str; 2] = ["kube-apiserver-0", "kube-apiserver-1"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopping_leader_transfers_leadership_and_every_write_gets_a_response() {
-    // The median and the average number of failed writes below need several samples.
+async fn a_stopping_leader_transfers_leadership_and_no_request_fails() {
+    // The median below needs several samples.
     let rounds = rounds(5, 6);
     let plane = LocalPlane::ready(&[]).await;
     let run = Disruption::start(Settings::light(plane.kubeconfig())).await.expect("the load starts");
@@ -46,10 +46,7 @@ async fn a_stopping_leader_transfers_leadership_and_every_write_gets_a_response(
     println!("from SIGTERM until another member reports that it leads: {moves:.1?}");
 
     assert_eq!(report.problems(), [""; 0]);
-    assert_eq!(report.failed_reads(), 0, "{report:#?}");
-    assert!(report.failed_writes() <= rounds as u64, "{report:#?}");
-    // etcd takes 7 s to time out a proposal that raft dropped during a leadership transfer.
-    assert!(report.slowest_failed_write < 5.0, "{report:#?}");
+    assert_eq!((report.failed_reads(), report.failed_writes()), (0, 0), "{report:#?}");
     // If client connections stay open, etcd waits at least 3 s for them to close.
     assert!(moves[moves.len() / 2] < Duration::from_millis(2500), "{moves:?}");
     assert!(report.longest_write_gap.without_stalls < 3.0, "{:?}", report.longest_write_gap);
@@ -110,13 +107,13 @@ async fn etcd_transfers_leadership_itself_if_it_denies_the_handover() {
     cluster.until_stopped(leader, TIMEOUT).await;
 
     let log = std::fs::read_to_string(cluster.directory().join(format!("etcd-{leader}/log"))).unwrap();
-    let (_, after_denial) = log.split_once("rejected the transfer").expect(&log);
+    let (_, after_denial) = log.split_once("leaving the transfer of leadership to etcd").expect(&log);
     assert!(after_denial.contains("leadership transfer finished"), "{log}");
 }
 
 /// The supervisor does not know of this stop, so etcd transfers leadership after its last watch has closed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_wait_while_a_watch_delays_etcds_own_transfer() {
+async fn a_follower_takes_the_writes_while_a_watch_delays_etcds_own_transfer() {
     let plane = LocalPlane::ready(&[]).await;
     let (leader, followers) = leader_and_followers(&plane).await;
     let watch = connect(&plane, &leader).await.watch("unused", None).await.unwrap();
@@ -129,19 +126,17 @@ async fn writes_wait_while_a_watch_delays_etcds_own_transfer() {
     })
     .await;
 
-    // The transfer drops only the writes of a few milliseconds, so look for the cause instead: a
-    // write that a follower forwards to the old leader. The two pauses are the injected delay.
-    let mut revision = async || follower.status().await.unwrap().header().unwrap().revision();
-    tokio::time::sleep(Duration::from_millis(700)).await;
-    let before = revision().await;
-    tokio::time::sleep(Duration::from_millis(1300)).await;
-    assert_eq!(revision().await, before);
-    drop(watch);
+    let before = follower.status().await.unwrap();
+    until_requests_succeed(&run).await;
+    let after = follower.status().await.unwrap();
+    assert_eq!(after.leader(), before.leader(), "the requests have waited for the transfer");
 
+    // As in plain Kubernetes, the transfer would drop a write that a follower forwards at that moment.
+    let report = run.stop().await.unwrap();
+    drop(watch);
     let another = |instance: &Instance| leads(instance) && instance.name != leader.name;
     plane.until("another member leads", TIMEOUT, |all| all.iter().any(another)).await;
     plane.until_ready(TIMEOUT).await;
-    let report = run.stop().await.unwrap();
     assert_eq!(report.problems(), [""; 0]);
     assert_eq!((report.failed_reads(), report.failed_writes()), (0, 0), "{}", report.text());
 }
@@ -195,7 +190,6 @@ async fn elections_close_no_connection() {
     drop(frozen);
     until_requests_succeed(&run).await;
 
-    // The API servers have stayed with the first leader, which now leads and then follows.
     for member in [&leader, &followers[0]] {
         make_leader(&plane, member).await;
         until_requests_succeed(&run).await;
@@ -205,14 +199,14 @@ async fn elections_close_no_connection() {
     assert_eq!(run.stop().await.unwrap().problems(), [""; 0]);
 }
 
-async fn leader_and_followers(plane: &LocalPlane) -> (Instance, Vec<Instance>) {
+pub(super) async fn leader_and_followers(plane: &LocalPlane) -> (Instance, Vec<Instance>) {
     let all = plane.until("etcd has a leader", TIMEOUT, |all| all.iter().any(leads)).await;
     let (mut leaders, followers): (Vec<_>, Vec<_>) =
         all.into_iter().filter(|it| it.component == "etcd").partition(leads);
     (leaders.remove(0), followers)
 }
 
-async fn make_leader(plane: &LocalPlane, member: &Instance) {
+pub(super) async fn make_leader(plane: &LocalPlane, member: &Instance) {
     let id = connect(plane, member).await.status().await.unwrap().header().unwrap().member_id();
     eventually("the leader has handed over", TIMEOUT, async || {
         let (leader, _) = leader_and_followers(plane).await;

@@ -412,25 +412,19 @@ async fn defragment_under_load() -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_members_with_clients_restart_once_before_their_turn() {
+async fn a_large_leader_hands_over_before_its_turn() {
     let mut cluster = Cluster::healthy(3, &["etcd.defragmentation.settleTime=6s"]).await;
     cluster.until("a leader", SOON, |all| all.len() == 3 && all.iter().any(leads)).await;
     let leader = cluster.statuses().await.iter().position(leads).unwrap();
-    let watched = (leader + 1) % 3;
-    let (mut client, mut streams) = (cluster.client_of(watched).await, Vec::new());
-    for _ in 0..10 {
-        streams.push(client.watch("unused", None).await.unwrap());
-    }
     fill_and_empty(&cluster, 110, 150).await;
     // Every member is defragmented online, whichever supervisor leads at the time.
     let defragmented = |member| cluster.supervisor(member).log().contains("finished defragmenting directory");
     cluster.until("all members to be defragmented", 4 * SOON, |_| (0..3).all(defragmented)).await;
     cluster.until_healthy(SOON).await;
-    let restarts: Vec<u32> = cluster.statuses().await.iter().map(|it| it.restarts).collect();
-    println!("etcd-{leader} led, etcd-{watched} had watches; restarts: {restarts:?}");
-    assert_eq!([restarts[leader], restarts[watched]], [1, 1]);
-    // The third member has to restart only if an unrelated election made it the leader early.
-    assert!(restarts.iter().all(|count| *count <= 1));
+    let log = cluster.supervisor(leader).log();
+    let (before, _) = log.split_once("finished defragmenting directory").unwrap();
+    assert!(before.contains("leadership transfer finished"), "{log}");
+    assert!(cluster.statuses().await.iter().all(|it| it.restarts == 0));
 }
 
 /// A member that is unresponsive for 10 s without a known reason is killed.

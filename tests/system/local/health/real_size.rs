@@ -115,11 +115,9 @@ async fn a_large_database_is_defragmented_without_disruption() {
     print_memory(&plane, &mut etcd, "defragmented").await;
 
     assert_eq!(report.problems(), [""; 0]);
-    assert_eq!(report.failed_reads(), 0);
-    assert!(report.failed_writes() <= 2, "{} writes failed", report.failed_writes());
+    assert_eq!((report.failed_reads(), report.failed_writes()), (0, 0));
     assert!(report.longest_write_gap.without_stalls <= 1.0, "{:?}", report.longest_write_gap);
-    let others: Vec<Instance> = before.into_iter().filter(|it| it.component != "etcd").collect();
-    plane.until_ready_without_restarts(&others, TIMEOUT).await;
+    plane.until_ready_without_restarts(&before, TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

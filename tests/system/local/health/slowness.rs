@@ -14,7 +14,7 @@ const MEMBERS: [&str; 3] = ["etcd-0", "etcd-1", "etcd-2"];
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The supervisor waits for up to a minute.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(70);
-/// Covers the restart of the former leader.
+/// Long enough for a second handover.
 const AFTER_HANDOVER: Duration = Duration::from_secs(30);
 const SHORT_SPELL: Duration = Duration::from_secs(20);
 /// Longer than the liveness timeout of any child, which is at most 30 s.
@@ -37,19 +37,20 @@ fn a_leader_with_a_slow_disk_hands_over_and_a_hung_disk_is_named() {
         let slow = plane.slow_disk(&first, SlowDisk::THROTTLED);
         let second = leader_other_than(plane, &first, HANDOVER_TIMEOUT).await;
         let elections = plane.elections().len();
-        let afterward = Writer::start(api.clone(), "kube-public", WRITE_PAUSE);
         let is_named = |it: &Verdict| begins_with(it, Reason::EtcdDiskSlow, &first);
         plane.until_verdict("the slow disk is named", TIMEOUT, is_named).await;
         observe(plane, AFTER_HANDOVER, |Status { verdict, .. }| {
             assert!(is_named(verdict) && verdict.health != Health::Unavailable, "{verdict:?}");
         })
         .await;
-        let failures = afterward.stop_and_check().await.failures;
-        assert!(failures.is_empty(), "{failures:?}");
         assert_eq!(plane.elections().len(), elections, "leadership moved again");
         assert_eq!(lease_holders(&api).await, holders);
+        let failures = throughout.stop_and_check().await.failures;
+        assert!(failures.is_empty(), "{failures:?}");
+        assert_eq!(plane.instance(&first).await.restarts, 0);
         drop(slow);
 
+        let throughout = Writer::start(api.clone(), "kube-node-lease", WRITE_PAUSE);
         let hung = plane.slow_disk(&second, SlowDisk::HUNG);
         plane.until_verdict("the hung disk is named", TIMEOUT, |it| names_hung_disk(it, &second)).await;
         leader_other_than(plane, &second, TIMEOUT).await;

@@ -1,5 +1,6 @@
 //! An API server that receives only small packets from etcd passes `/readyz`, but cannot serve.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use base_names::Serving;
@@ -11,9 +12,11 @@ use crate::local::health::false_alarms::{TWO_API_SERVERS, until_responsive};
 const SOON: Duration = Duration::from_secs(60);
 
 fn break_path(plane: &LocalPlane, server: &Instance) -> NetworkFault {
-    let port = server.child_flag("etcd-servers").unwrap().rsplit(':').next().unwrap().parse().unwrap();
+    let members = server.details["etcdMembers"].split("; ");
+    let ports: Vec<u16> =
+        members.map(|it| it.split(' ').next().unwrap().parse::<SocketAddr>().unwrap().port()).collect();
     let processes = [server.supervisor_pid.unwrap(), server.pid.unwrap()];
-    NetworkFault::drop_large_packets(&processes, port, &plane.state_directory().with_extension("mtu"))
+    NetworkFault::drop_large_packets(&processes, &ports, &plane.state_directory().with_extension("mtu"))
 }
 
 #[test]

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use base_wait::Silent;
 use supervisor_flags::{
-    ApiserverFlags, ArgumentError, ControllerManagerFlags, EtcdClientFiles, EtcdFlags, InitialClusterState,
-    KubernetesVersion, LeaderElectedFlags, RequestHeader, SchedulerFlags, ServiceAccountFiles,
-    TlsServerFiles, kube_apiserver, kube_controller_manager, kube_scheduler,
+    ApiserverFlags, ArgumentError, ControllerManagerFlags, EtcdFlags, InitialClusterState, KubernetesVersion,
+    LeaderElectedFlags, RequestHeader, SchedulerFlags, ServiceAccountFiles, TlsServerFiles, kube_apiserver,
+    kube_controller_manager, kube_scheduler,
 };
 use supervisor_runtime::config::NodeGates;
 use supervisor_runtime::lifecycle::PrepareError;
@@ -31,12 +31,7 @@ fn server() -> TlsServerFiles {
 
 fn apiserver_flags() -> ApiserverFlags {
     ApiserverFlags {
-        etcd_endpoints: vec!["https://127.0.0.1:2379".into()],
-        etcd_client: EtcdClientFiles {
-            authority: file("ca.crt"),
-            certificate: file("tls.crt"),
-            key: file("tls.key"),
-        },
+        etcd_socket: file("etcd.sock"),
         bind_address: LOOPBACK,
         secure_port: 6443,
         advertise_address: LOOPBACK,

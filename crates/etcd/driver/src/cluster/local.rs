@@ -2,14 +2,12 @@
 //! `/members`. They are cached, and rebuilt when the certificate or trust bundle changes.
 
 use std::cell::RefCell;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use etcd_api::{EtcdError, MemberClient, PendingTransfer, TransferError};
+use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{ListedMember, MemberId};
 use net::tls::{CachedClient, TlsFiles, http_client};
 use serde::Deserialize;
-use supervisor_runtime::probes::preflight::local_address;
 
 use super::addresses::{Addresses, local_url};
 
@@ -17,8 +15,6 @@ use super::addresses::{Addresses, local_url};
 const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The gauge that is 1 during a defragmentation (`storage/backend/metrics.go`, since 3.4.18).
 const DEFRAG_METRIC: &str = "etcd_disk_defrag_inflight 1";
-/// A gauge in `storage/mvcc/metrics.go`.
-const WATCH_STREAMS_METRIC: &str = "etcd_debugging_mvcc_watch_stream_total ";
 const HEAP_METRIC: &str = "go_memstats_heap_alloc_bytes ";
 /// The counter of gRPC calls that have begun. etcd has no gauge for the open ones.
 const STARTED_CALLS_METRIC: &str = "grpc_server_started_total{";
@@ -29,7 +25,6 @@ const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The etcd that this supervisor runs.
 pub(crate) struct LocalEtcd {
-    client_address: SocketAddr,
     client_url: String,
     metrics_url: String,
     members_url: String,
@@ -71,7 +66,6 @@ impl LocalEtcd {
     /// certificate.
     pub(crate) fn new(addresses: Addresses, files: TlsFiles, peer_files: TlsFiles) -> Self {
         Self {
-            client_address: local_address(addresses.client.ip(), addresses.client.port()),
             client_url: local_url(addresses.client),
             metrics_url: format!("{}/metrics", local_url(addresses.http)),
             members_url: format!("{}/members", local_url(addresses.peer)),
@@ -86,19 +80,9 @@ impl LocalEtcd {
         self.clients().await.map(|clients| clients.grpc)
     }
 
-    /// Opens a transfer of leadership that etcd still serves after SIGTERM.
-    pub(crate) async fn open_transfer(&self, timeout: Duration) -> Result<PendingTransfer, TransferError> {
-        PendingTransfer::open(self.client_address, &self.files, timeout).await
-    }
-
     /// Whether etcd's metrics report a defragmentation, which blocks all reads.
     pub(crate) async fn is_defragmenting(&self) -> bool {
         self.metrics().await.is_some_and(|text| text.lines().any(|line| line == DEFRAG_METRIC))
-    }
-
-    /// The number of open watch streams. An API server has one for each kind of object.
-    pub(crate) async fn watch_streams(&self) -> Option<u32> {
-        self.metrics().await?.lines().find_map(|line| line.strip_prefix(WATCH_STREAMS_METRIC)?.parse().ok())
     }
 
     /// Reads etcd's load from its metrics. Returns `None` if they cannot be read.

@@ -40,8 +40,6 @@ pub(crate) struct PeerStatus {
     pub(crate) received_bytes: Option<u64>,
     /// Whether etcd is defragmenting, no matter who requested it.
     pub(crate) defragmenting: bool,
-    /// Whether the running etcd has been the leader, or was found to have API servers as clients.
-    pub(crate) has_clients: bool,
     /// Whether etcd keeps running although its data directory was deleted.
     pub(crate) data_deleted: bool,
     /// Whether etcd crashed while leaving the cluster and the supervisor starts it again.
@@ -73,12 +71,6 @@ impl PeerStatus {
     /// disk may never end, so it must not hide the faults of other members.
     pub(crate) fn excuses_slow_flushes(&self) -> bool {
         self.defragmenting && !self.disk_slow
-    }
-
-    /// Whether this member's clients should move before its defragmentation. That makes it the leader for
-    /// a moment, so its disk must be no slower than that of the current `leader`.
-    pub(crate) fn has_clients_to_move(&self, leader: &Self) -> bool {
-        self.has_clients && (!self.disk_slow || leader.disk_slow)
     }
 
     /// Describes this member, whose ID is `id`, as a candidate for the leadership.
@@ -187,7 +179,6 @@ mod tests {
             defragmentation_interrupted: false,
             received_bytes: Some(7),
             defragmenting: true,
-            has_clients: true,
             data_deleted: false,
             restarting_to_leave: true,
             last_crash: Some(10),
@@ -200,7 +191,7 @@ mod tests {
 
         let expected = json!({
             "version": 1, "hasData": true, "diskFreeBytes": u64::MAX, "receivedBytes": 7,
-            "defragmenting": true, "hasClients": true, "dataDeleted": false, "restartingToLeave": true,
+            "defragmenting": true, "dataDeleted": false, "restartingToLeave": true,
             "heapBytes": 8, "memoryLimitBytes": 9, "sendsSnapshot": true, "defragmentationInterrupted": false,
             "flushMilliseconds": 350, "diskSlow": true, "inCooldown": true, "lastCrash": 10,
         });

@@ -141,7 +141,6 @@ impl Monitor<'_> {
         child.observe(Observation::Files(Files { served, has_data, defrag_file_modified, database_inode }));
         member.peer_status.update(|status| {
             status.disk_free_bytes = volume.free_bytes;
-            status.has_clients |= child.leads();
             status.received_bytes = (!child.has_served()).then_some(volume.received_bytes);
             if child.health().had_data() {
                 status.has_data = Some(true);

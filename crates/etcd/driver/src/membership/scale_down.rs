@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{
@@ -14,12 +15,13 @@ use crate::cluster::{KnownMember, PeerStatus, StatefulSetMembers, count_voters};
 use crate::member::Member;
 
 /// Takes at most one step toward removing the surplus members. `me` is the local member, which
-/// leads. Returns the status of the scale-down, or `None` if it is complete.
+/// has led for `led_for`. Returns the status of the scale-down, or `None` if it is complete.
 pub(crate) async fn remove_surplus(
     member: &Member,
     set: &StatefulSetMembers,
     etcd: &MemberClient,
     me: MemberId,
+    led_for: Duration,
     listed: &[ListedMember],
 ) -> Result<Option<String>, EtcdError> {
     let surplus = match observe_surplus(member, set, me, listed).await {
@@ -34,7 +36,14 @@ pub(crate) async fn remove_surplus(
         tokio::join!(serving_voters(member, set, me, listed), member.peers.supervisor_statuses());
     let successor = remaining_successor(member, listed, &serving, &supervisors);
 
-    match plan_removal(&SurplusView { surplus, me, voters: count_voters(listed), serving, successor }) {
+    match plan_removal(&SurplusView {
+        surplus,
+        me,
+        led_for,
+        voters: count_voters(listed),
+        serving,
+        successor,
+    }) {
         Removal::Done => Ok(None),
         Removal::Wait(waiting_for) => Ok(Some(format!("waiting for {waiting_for}"))),
         Removal::Remove(id) => {

@@ -11,7 +11,7 @@ use supervisor_runtime::PauseOrder;
 use supervisor_runtime::lifecycle::RestartCheck;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::leadership::{FinalHandover, best_successor, open_transfer};
+use super::leadership::{best_successor, hand_over};
 use crate::child::Child;
 use crate::cluster::{Lookup, REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
@@ -35,22 +35,31 @@ pub(crate) async fn check_restart(member: &Member, child: &Child) -> RestartChec
     }
 }
 
-/// Returns when etcd may be sent SIGTERM. The caller must then run the handover, if there is one.
-pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progress) -> Option<FinalHandover> {
+/// Returns when etcd may be sent SIGTERM. A leader has handed over by then, if it could.
+pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progress) {
     // The quorum of an abandoned cluster must not be protected.
     if child.abandoned.get() {
-        return None;
+        return;
     }
 
-    // A stopping etcd accepts no new calls, so a leader opens the call for its handover now.
-    let mut transfer = None;
-    if child.serves() && local_state(member, child).await.leads {
-        transfer = Box::pin(open_transfer(member)).await;
+    let mut shutdown = Shutdown::new();
+    Box::pin(until_safe(member, child, progress, &mut shutdown)).await;
+    if shutdown.all_are_stopping || !child.serves() || !shutdown.leads {
+        return;
     }
 
-    let successor = Box::pin(until_safe(member, child, progress, transfer.is_some())).await;
-    // Without an open call or without a successor, etcd transfers the leadership itself.
-    Some(FinalHandover { transfer: transfer?, successor: successor? })
+    // etcd would hand over only after its last client has left, and writes would wait until then.
+    if let Some(successor) = Box::pin(best_successor(member, child)).await {
+        let handover = hand_over(member, child, successor, "this member is stopping");
+        match timeout(REQUEST_TIMEOUT, Box::pin(handover)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::info!(%error, "leaving the transfer of leadership to etcd"),
+            Err(_elapsed) => tracing::info!("leaving the transfer of leadership to etcd, because it is slow"),
+        }
+    }
+
+    // Nothing may delay SIGTERM after the last check of the quorum.
+    Box::pin(until_safe(member, child, progress, &mut shutdown)).await;
 }
 
 /// What is known about a delayed shutdown.
@@ -58,6 +67,10 @@ pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progres
 struct Shutdown {
     /// The origin of the planner's timeouts.
     started: Instant,
+    /// When the desired members are read again.
+    next_refresh: Instant,
+    /// Whether the member led at the last check.
+    leads: bool,
     /// Whether no member is desired any more, as in a pause or an uninstall.
     all_are_stopping: bool,
     /// Whether a scale-down excludes this member.
@@ -65,6 +78,11 @@ struct Shutdown {
 }
 
 impl Shutdown {
+    fn new() -> Self {
+        let started = Instant::now();
+        Self { started, next_refresh: started, leads: false, all_are_stopping: false, is_surplus: false }
+    }
+
     /// Records a read of the desired members, and logs a new reason for the shutdown.
     fn observe(&mut self, lookup: Lookup) {
         match lookup {
@@ -85,20 +103,13 @@ impl Shutdown {
     }
 }
 
-/// Waits until the cluster can do without this member. Returns its successor, if it needs and has one.
-async fn until_safe(
-    member: &Member,
-    child: &Child,
-    progress: &dyn Progress,
-    needs_successor: bool,
-) -> Option<MemberId> {
+/// Waits until the cluster can do without this member.
+async fn until_safe(member: &Member, child: &Child, progress: &dyn Progress, shutdown: &mut Shutdown) {
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
-    let mut shutdown = Shutdown { started: Instant::now(), all_are_stopping: false, is_surplus: false };
-    let mut next_refresh = shutdown.started;
 
     loop {
-        if Instant::now() >= next_refresh {
-            next_refresh = Instant::now() + REFRESH_INTERVAL;
+        if Instant::now() >= shutdown.next_refresh {
+            shutdown.next_refresh = Instant::now() + REFRESH_INTERVAL;
             let lookup = member.desired.refresh().await;
 
             let all_were_stopping = shutdown.all_are_stopping;
@@ -113,19 +124,14 @@ async fn until_safe(
                 shutdown.started = Instant::now();
             }
         }
-        let Shutdown { started, all_are_stopping, is_surplus } = shutdown;
+        let Shutdown { started, all_are_stopping, is_surplus, .. } = *shutdown;
         child.leaving.set(is_surplus && !all_are_stopping);
 
-        // The successor is chosen first, because nothing may delay SIGTERM after the check of the quorum.
-        let mut successor = None;
-        if needs_successor && !all_are_stopping {
-            successor = Box::pin(best_successor(member, child)).await;
-        }
-
         if child.leaving.get() {
+            shutdown.leads = local_state(member, child).await.leads;
             let view = Box::pin(leaving_view(member, child, started)).await;
             let waiting_for = match view.as_ref().map(plan_leave) {
-                Some(Leaving::Stop) => return successor,
+                Some(Leaving::Stop) => return,
                 Some(Leaving::Wait(waiting_for)) => waiting_for,
                 None => "a quorum, which is needed to remove this member".to_owned(),
             };
@@ -137,12 +143,13 @@ async fn until_safe(
             }
 
             let local = local_state(member, child).await;
+            shutdown.leads = local.leads;
             match plan_shutdown_step(&member.name, local, &peers, started.elapsed()) {
-                ShutdownStep::Stop => return successor,
+                ShutdownStep::Stop => return,
                 ShutdownStep::Recheck => {}
                 ShutdownStep::WaitForFollowers => progress.waiting("the followers to stop first", None),
                 // A restart that raises the quota of a full etcd may interrupt the quorum.
-                ShutdownStep::WaitForQuorum(_) if child.interrupts_quorum.get() => return successor,
+                ShutdownStep::WaitForQuorum(_) if child.interrupts_quorum.get() => return,
                 ShutdownStep::WaitForQuorum(detail) => {
                     progress.waiting("enough other members to keep etcd's quorum", Some(&detail));
                 }

@@ -3,6 +3,7 @@
 use base_status::{Problem, Reason, StatusRegistry};
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{ListedMember, MemberId};
+use tokio::time::Instant;
 
 use crate::cluster::StatefulSetMembers;
 use crate::member::Member;
@@ -13,6 +14,8 @@ use crate::status_line::{ProblemGuard, StatusLine};
 pub(super) struct ScaleDown {
     status: StatusLine,
     stall: ProblemGuard,
+    /// When this member was first seen to lead, since it last followed.
+    leads_since: Option<Instant>,
 }
 
 impl ScaleDown {
@@ -20,6 +23,7 @@ impl ScaleDown {
         Self {
             status: StatusLine::new(registry, "surplus", "scale-down"),
             stall: ProblemGuard::new(registry, "surplusStall"),
+            leads_since: None,
         }
     }
 
@@ -27,8 +31,9 @@ impl ScaleDown {
         self.status.is_set()
     }
 
-    /// Clears the status and the problem.
+    /// Clears the status and the problem, because another member leads.
     pub(super) fn reset(&mut self) {
+        self.leads_since = None;
         self.status.clear();
         self.stall.stall(None);
     }
@@ -43,7 +48,8 @@ impl ScaleDown {
         me: MemberId,
         listed: &[ListedMember],
     ) -> Result<(), EtcdError> {
-        match remove_surplus(member, set, etcd, me, listed).await {
+        let led_for = self.leads_since.get_or_insert_with(Instant::now).elapsed();
+        match remove_surplus(member, set, etcd, me, led_for, listed).await {
             Ok(wait) => {
                 self.report(wait);
                 Ok(())

@@ -45,7 +45,6 @@ fn member(id: u64, file_mib: u64, used_mib: u64) -> MemberSpace {
         votes: true,
         serves: true,
         defragmenting: false,
-        has_clients: false,
         database: Some(database),
         capacity: Some(with_disk(10 * GIB)),
     }
@@ -134,7 +133,7 @@ fn any_problem_blocks_defragmentation() {
 
 #[test]
 fn full_disk_does_not_block_other_members() {
-    let mut members = [member(0, 900, 100), member(1, 800, 100), member(2, 10, 9)];
+    let mut members = [member(0, 900, 99), member(1, 800, 100), member(2, 10, 9)];
     members[1].capacity = Some(with_disk(0));
     assert_eq!(after_stable_period(&view(0, &members)).0, Some(0));
 }
@@ -180,22 +179,19 @@ fn repeated_fragmentation_backs_off() {
     }
 }
 
-/// Runs the supervisors of large members for `minutes`. Member 0 leads, and others may
-/// have `clients` too. `successors` picks each next leader after a restart.
+/// Runs the supervisors of `count` large members for `minutes`. Member 0 leads first, and `successors` picks
+/// each next leader. Returns each action, and whether its member led.
 fn large_cluster(
-    clients: &[bool],
+    count: u64,
     successors: &[usize],
     outcome: Outcome,
     minutes: u64,
 ) -> (Vec<MemberSpace>, Vec<(DefragmentationAction, bool)>) {
-    let fragmented =
-        |(id, has_clients): (u64, &bool)| MemberSpace { has_clients: *has_clients, ..member(id, 1500, 680) };
-    let mut members: Vec<MemberSpace> = (0..).zip(clients).map(fragmented).collect();
+    let mut members: Vec<MemberSpace> = (0..count).map(|id| member(id, 1500, 680)).collect();
     let mut supervisors: Vec<Defragmenter> = members.iter().map(|_| defragmenter()).collect();
     let (mut leader, mut successors, mut actions) = (0, successors.iter().cycle(), Vec::new());
 
     for now in (0..minutes * 60).map(seconds) {
-        members[leader].has_clients = true;
         for (ordinal, member) in members.iter_mut().enumerate() {
             let database = member.database.as_mut().unwrap();
             if ordinal != leader {
@@ -208,11 +204,12 @@ fn large_cluster(
         }
 
         let action = supervisors[leader].plan(&view(members[leader].id.0, &members), now).action;
-        let (DefragmentationAction::Defragment(id) | DefragmentationAction::MoveClients(id)) = action else {
-            continue;
+        let target = match action {
+            DefragmentationAction::Defragment(id) => usize::try_from(id.0).unwrap(),
+            DefragmentationAction::HandOver => leader,
+            _ => continue,
         };
-        let target = usize::try_from(id.0).unwrap();
-        actions.push((action, members[target].has_clients));
+        actions.push((action, target == leader));
 
         if outcome == Outcome::Fails {
             supervisors[leader].failed(now);
@@ -221,11 +218,8 @@ fn large_cluster(
         supervisors[leader].finished(now);
         if member_of(action).is_some() {
             members[target].database.as_mut().unwrap().file_bytes = 680 * MIB;
-        } else if target == leader {
-            (supervisors[leader], members[leader].has_clients) = (defragmenter(), false);
-            leader = (leader + 1 + successors.next().unwrap() % (members.len() - 1)) % members.len();
         } else {
-            leader = target;
+            leader = (leader + 1 + successors.next().unwrap() % (members.len() - 1)) % members.len();
         }
     }
 
@@ -241,19 +235,16 @@ enum Outcome {
 }
 
 #[test]
-fn a_large_leader_restarts_before_its_turn_unless_that_breaks_the_quorum() {
-    use DefragmentationAction::{Defragment, MoveClients};
-    let actions = |clients: &[bool]| -> Vec<_> {
-        large_cluster(clients, &[0], Outcome::Shrinks, 5).1.into_iter().map(|(action, _)| action).collect()
+fn a_large_leader_hands_over_before_its_turn() {
+    use DefragmentationAction::{Defragment, HandOver};
+    let actions = |count| -> Vec<_> {
+        large_cluster(count, &[0], Outcome::Shrinks, 5).1.into_iter().map(|(action, _)| action).collect()
     };
     let [leader, first, second] = [0, 1, 2].map(MemberId);
-    assert_eq!(
-        actions(&[false; 3]),
-        [Defragment(first), Defragment(second), MoveClients(leader), Defragment(leader)]
-    );
-    assert_eq!(actions(&[false; 2]), [Defragment(first), Defragment(leader)]);
-    let small = [0, 1, 2]
-        .map(|id| MemberSpace { has_clients: true, ..member(id, if id == 0 { 900 } else { 99 }, 99) });
+    assert_eq!(actions(3), [Defragment(first), Defragment(second), HandOver, Defragment(leader)]);
+    assert_eq!(actions(2), [Defragment(first), HandOver, Defragment(leader)]);
+
+    let small = [0, 1, 2].map(|id| member(id, if id == 0 { 900 } else { 99 }, 99));
     assert_eq!(
         after_stable_period(&view(0, &small)).0,
         Some(0),
@@ -265,22 +256,22 @@ proptest! {
     #![proptest_config(config(64))]
 
     #[test]
-    fn large_members_are_defragmented_without_clients(
-        clients in prop::collection::vec(any::<bool>(), 3..=5),
+    fn large_members_are_defragmented_as_followers(
+        count in 2..=5_u64,
         successors in prop::collection::vec(0..4_usize, 1..6),
     ) {
-        let (members, actions) = large_cluster(&clients, &successors, Outcome::Shrinks, 5);
+        let (members, actions) = large_cluster(count, &successors, Outcome::Shrinks, 5);
         prop_assert!(members.iter().all(|it| it.database.unwrap().free_bytes() == 0), "{actions:?}");
-        prop_assert!(actions.iter().all(|(action, has_clients)| member_of(*action).is_none() || !has_clients));
+        prop_assert!(actions.iter().all(|(action, leads)| member_of(*action).is_none() || !leads));
     }
 
     #[test]
-    fn futile_defragmentations_do_not_keep_restarting_leaders(
-        clients in prop::collection::vec(any::<bool>(), 3..=5),
+    fn futile_defragmentations_do_not_keep_moving_the_leadership(
+        count in 2..=5_u64,
         successors in prop::collection::vec(0..4_usize, 1..6),
         outcome in prop::sample::select(vec![Outcome::Refills, Outcome::Fails]),
     ) {
-        let actions = |minutes| large_cluster(&clients, &successors, outcome, minutes).1;
+        let actions = |minutes| large_cluster(count, &successors, outcome, minutes).1;
         prop_assert_eq!(actions(10), actions(30));
     }
 }
@@ -452,7 +443,7 @@ fn deleting_objects_shortens_the_backoff() {
             }
             DefragmentationAction::Nothing => {}
             DefragmentationAction::Disarm => break,
-            DefragmentationAction::MoveClients(_) => panic!("writes are stopped anyway"),
+            DefragmentationAction::HandOver => panic!("writes are stopped anyway"),
         }
     }
 
@@ -655,7 +646,11 @@ impl Model {
         let target = match defragmenter.plan(&view, seconds(self.now)).action {
             DefragmentationAction::Nothing => return,
             DefragmentationAction::Defragment(target) => target,
-            DefragmentationAction::MoveClients(_) => panic!("no member has clients"),
+            DefragmentationAction::HandOver => {
+                defragmenter.finished(seconds(self.now));
+                self.leader = (self.leader + 1) % self.members.len();
+                return;
+            }
             DefragmentationAction::Compact => {
                 return defragmenter.compacted(Some(view.revision), seconds(self.now));
             }

@@ -19,7 +19,14 @@ fn member(ordinal: u64, terminating: bool, runs: bool) -> SurplusMember {
 
 fn view(surplus: Vec<SurplusMember>, voters: usize, serving: &[u64]) -> SurplusView {
     let serving = serving.iter().copied().map(MemberId).collect();
-    SurplusView { surplus, me: MemberId(0), voters, serving, successor: Some(MemberId(0)) }
+    SurplusView {
+        surplus,
+        me: MemberId(0),
+        led_for: Duration::MAX,
+        voters,
+        serving,
+        successor: Some(MemberId(0)),
+    }
 }
 
 #[test]
@@ -53,6 +60,19 @@ fn member_stops_before_removal_unless_quorum_needs_it() {
         "the last"
     );
     assert_eq!(plan_removal(&view(Vec::new(), 1, &[0])), Removal::Done);
+}
+
+#[test]
+fn a_new_leader_removes_a_running_member_only_after_its_clients_have_left() {
+    let just_elected = |runs, voters| SurplusView {
+        led_for: Duration::from_secs(2),
+        ..view(vec![member(2, true, runs)], voters, &[0, 1, 2][..voters - 1])
+    };
+    assert_eq!(
+        plan_removal(&just_elected(true, 2)),
+        Removal::Wait("the API servers to follow the new leader".into())
+    );
+    assert_eq!(plan_removal(&just_elected(false, 3)), Removal::Remove(MemberId(2)));
 }
 
 #[test]
@@ -172,6 +192,7 @@ impl Cluster {
                 .map(|(ordinal, voter)| member(ordinal as u64, true, voter.runs))
                 .collect(),
             me: id(leader),
+            led_for: Duration::MAX,
             voters: self.members.len(),
             serving: self.serving().into_iter().map(id).collect(),
             successor: self.serving().into_iter().find(|ordinal| *ordinal < self.desired).map(id),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcd_planner::quorum::tolerated_losses;
 use etcd_planner::{
-    DiskMonitor, DiskState, Handover, HandoverPlanner, HandoverView, MemberId, Successor, choose_successor,
+    DiskMonitor, DiskState, HandoverPlanner, HandoverView, MemberId, Successor, choose_successor,
 };
 use proptest::prelude::*;
 
@@ -23,7 +23,6 @@ struct Member {
     next_flush: Duration,
     /// How long the current flush will take.
     flushing: Option<Duration>,
-    last_led: Option<Duration>,
 }
 
 struct Cluster {
@@ -31,11 +30,8 @@ struct Cluster {
     members: Vec<Member>,
     now: Duration,
     leader: Slot,
-    /// The member to which the API servers are connected.
-    clients: Slot,
     transfers_fail: bool,
     transfers: usize,
-    restarts: usize,
 }
 
 impl Cluster {
@@ -45,16 +41,8 @@ impl Cluster {
         assert!(run_without_faults(&mut world).unwrap());
         let member = |phase: &u64| Member { next_flush: Duration::from_secs(*phase), ..Member::default() };
         let members = phases.iter().map(member).collect();
-        let mut cluster = Self {
-            world,
-            members,
-            now: Duration::ZERO,
-            leader: 0,
-            clients: 0,
-            transfers_fail: false,
-            transfers: 0,
-            restarts: 0,
-        };
+        let mut cluster =
+            Self { world, members, now: Duration::ZERO, leader: 0, transfers_fail: false, transfers: 0 };
         cluster.elect(MemberId(0));
         cluster.run(30, |_, _| FAST);
         cluster
@@ -83,27 +71,13 @@ impl Cluster {
     fn step(&mut self, slot: Slot) {
         let (leads, voters, candidates) = (slot == self.leader, self.members.len(), self.candidates(slot));
         let member = &mut self.members[slot];
-        member.last_led = leads.then_some(self.now).or(member.last_led);
-        let view = HandoverView { disk: member.disk, leads, last_led: member.last_led, voters, candidates };
+        let view = HandoverView { disk: member.disk, leads, voters, candidates };
 
-        match member.planner.plan(&view, self.now) {
-            Some(Handover::Transfer(to)) => {
-                self.transfers += 1;
-                if !self.transfers_fail {
-                    self.elect(to);
-                }
+        if let Some(successor) = member.planner.plan(&view, self.now) {
+            self.transfers += 1;
+            if !self.transfers_fail {
+                self.elect(successor);
             }
-            Some(Handover::Restart) => {
-                assert!(!leads && member.last_led.take().is_some(), "only a former leader restarts");
-                self.restarts += 1;
-                self.world.apply(Event::CrashSupervisor(slot), true);
-                assert!(self.world.write(self.leader, u8::MAX), "the restart broke the quorum");
-                assert!(run_without_faults(&mut self.world).unwrap());
-                if self.clients == slot {
-                    self.clients = self.leader;
-                }
-            }
-            None => {}
         }
     }
 
@@ -133,20 +107,18 @@ proptest! {
     #![proptest_config(config(64))]
 
     #[test]
-    fn leadership_and_clients_leave_a_slow_minority_for_good(phases in phases(), slow in 100..800_u64) {
+    fn leadership_leaves_a_slow_minority_for_good(phases in phases(), slow in 100..800_u64) {
         let (mut cluster, minority) = (Cluster::new(&phases), tolerated_losses(phases.len()));
         let flush = |slot, _| if slot < minority { slow } else { FAST };
         cluster.run(55, flush);
         prop_assert!(cluster.leader >= minority);
-        cluster.run(5, flush);
-        prop_assert_eq!(cluster.clients, cluster.leader);
         // Each leader stops in turn, also after the cooldown.
         for _ in 0..4 {
             cluster.run(300, flush);
             let candidates = cluster.candidates(cluster.leader);
             cluster.elect(choose_successor(&candidates).unwrap().id);
         }
-        prop_assert_eq!((cluster.transfers, cluster.restarts), (1, 1));
+        prop_assert_eq!(cluster.transfers, 1);
     }
 
     #[test]
@@ -157,7 +129,7 @@ proptest! {
         let slow = phases.len() - fast.min(tolerated_losses(phases.len()));
         cluster.run(300, |slot, _| if slot < slow { noise.next().unwrap() } else { FAST });
         cluster.run(60, |_, _| FAST);
-        prop_assert_eq!((cluster.transfers, cluster.restarts), (0, 0));
+        prop_assert_eq!(cluster.transfers, 0);
     }
 
     #[test]
@@ -168,7 +140,7 @@ proptest! {
         for is_slow in periods {
             cluster.run(60, |slot, _| if is_slow[slot] { 400 } else { FAST });
         }
-        prop_assert!(cluster.transfers < phases.len() && cluster.restarts <= cluster.transfers);
+        prop_assert!(cluster.transfers < phases.len());
     }
 }
 
@@ -184,19 +156,8 @@ fn transfers_die_down_if_leading_makes_a_disk_slow() {
 }
 
 #[test]
-fn restarts_back_off_if_a_slow_member_keeps_losing_elections() {
-    let mut cluster = Cluster::new(&[0, 1, 2]);
-    cluster.elect(MemberId(1));
-    for _ in 0..60 {
-        cluster.members[0].last_led = Some(cluster.now);
-        cluster.run(10, |slot, _| if slot == 0 { 400 } else { FAST });
-    }
-    assert_eq!((cluster.transfers, cluster.restarts), (0, 6));
-}
-
-#[test]
 fn failed_transfers_back_off() {
     let mut cluster = Cluster { transfers_fail: true, ..Cluster::new(&[0, 1, 2]) };
     cluster.run(600, |slot, _| if slot == 0 { 400 } else { FAST });
-    assert_eq!((cluster.transfers, cluster.restarts), (6, 0));
+    assert_eq!(cluster.transfers, 6);
 }

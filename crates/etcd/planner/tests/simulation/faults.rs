@@ -35,7 +35,7 @@ fn within(event: Option<u64>, limit: u64) -> bool {
 }
 
 fn is_left_alone(it: &Outcome) -> bool {
-    it.killed.or(it.transferred).or(it.restarted).is_none()
+    it.killed.or(it.transferred).is_none()
 }
 
 /// Runs a fault, and checks that it adds no load.
@@ -118,7 +118,7 @@ proptest! {
     #[test]
     fn a_leader_whose_disk_stays_slow_hands_over(age in AGE, flush in 150..800_u64) {
         let [it, peers @ ..] = run(&mut Cluster::new(age), 3 * MINUTE, slow_leader(flush));
-        assert!(within(it.transferred, 55_000) && within(it.restarted, MINUTE), "{it:?}");
+        assert!(within(it.transferred, 55_000), "{it:?}");
         assert!(it.killed.is_none() && peers.iter().all(is_left_alone), "{it:?} {peers:?}");
     }
 

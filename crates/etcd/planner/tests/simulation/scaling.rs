@@ -194,6 +194,13 @@ impl World {
 
         let me = self.etcds.data[leader].as_ref().map(|data| MemberId(data.id))?;
         let voters = applied.voters().count();
-        Some(plan_removal(&SurplusView { surplus, me, voters, serving, successor: successor.map(MemberId) }))
+        Some(plan_removal(&SurplusView {
+            surplus,
+            me,
+            led_for: std::time::Duration::MAX,
+            voters,
+            serving,
+            successor: successor.map(MemberId),
+        }))
     }
 }

@@ -74,8 +74,7 @@ impl Adopted {
         let discovery = tokio::task::spawn_local(discovery::run(etcd.clone(), context.clone()));
 
         Ok(Self {
-            // Only reports denials. Nothing reads the cluster ID that the monitor stores.
-            _etcd_monitor: etcd.clone().monitor(Rc::default(), context.registry.clone()),
+            _etcd_monitor: etcd.clone().monitor(context.registry.clone()),
             flags,
             arguments,
             binary,

@@ -294,10 +294,10 @@ impl Apiserver {
         }
     }
 
-    /// Publishes the etcd members that the proxy can use, or `None` if there is no proxy.
+    /// Publishes the etcd members that the proxy can use.
     fn report_usable_etcd_members(&self) {
         let proxy = self.etcd.quorum.proxy.as_ref();
-        let members = proxy.map(|proxy| proxy.serving().iter().map(SocketAddr::ip).collect());
+        let members = proxy.map(|proxy| proxy.watch.serving().iter().map(SocketAddr::ip).collect());
         self.context.registry.signal(|it| it.usable_etcd_members = members);
     }
 
@@ -335,10 +335,10 @@ impl Apiserver {
 
     /// Renders the child's command line, and checks it against the binary.
     async fn validate_command(&self) -> Result<Validated, PrepareError> {
-        let flags = flags(&self.configuration, &self.etcd.quorum.endpoints, &self.context.paths);
+        let flags = flags(&self.configuration, self.etcd.socket(), &self.context.paths);
         let extra_arguments = &self.context.child.extra_arguments;
-        let all_extra_arguments =
-            external_etcd_arguments(&self.context.config.etcd.external, extra_arguments);
+        let with_sockets = self.etcd.with_sockets(extra_arguments);
+        let all_extra_arguments = external_etcd_arguments(&self.context.config.etcd.external, &with_sockets);
         let render = |version| kube_apiserver(version, &flags, &all_extra_arguments);
 
         // Silent, so that the status shows the concurrent wait for etcd.
@@ -399,7 +399,7 @@ impl Supervised for Apiserver {
             arguments.extend(gate.map_err(BinaryError::Argument)?);
         }
 
-        let direct = direct_hosts(&self.etcd.quorum.endpoints, self.configuration.listen_address.ip());
+        let direct = direct_hosts(self.configuration.listen_address.ip());
         Ok(ChildCommand {
             program: self.context.child.program.clone(),
             arguments,
@@ -470,6 +470,7 @@ impl Supervised for Apiserver {
         if let Some(hibernator) = &self.hibernator {
             hibernator.gate.close();
         }
+        self.etcd.child_has_exited();
         self.child.take();
     }
 }

@@ -16,7 +16,7 @@ use supervisor_runtime::probes::preflight::local_address;
 use supervisor_runtime::{Credentials, ReplicaService};
 
 use crate::apiserver::egress::EgressSettings;
-use crate::apiserver::etcd::proxy::EtcdMembers;
+use crate::apiserver::etcd::members::EtcdMembers;
 use crate::apiserver::keys::config_files::FileSettings;
 
 /// A name in every API server's certificate, used between peers.
@@ -51,9 +51,8 @@ pub struct ApiserverConfiguration {
 
 /// The certificates and keys of an API server.
 ///
-/// kube-apiserver reads etcd's trust bundle and the ServiceAccount keys only at startup. Before 1.36,
-/// it also keeps the startup copy of the cluster bundle for verifying kubelets. All
-/// CAs rotate together, so one restart loads all bundles.
+/// kube-apiserver reads the ServiceAccount keys only at startup. Before 1.36, it also keeps the startup
+/// copy of the cluster bundle for verifying kubelets. Only the supervisor reads the files for etcd.
 pub(crate) const CREDENTIALS: Credentials = Credentials {
     certificates: &[
         (Profile::ApiserverServing, Reloads),
@@ -68,7 +67,7 @@ pub(crate) const CREDENTIALS: Credentials = Credentials {
     ],
     bundles: &[
         (Authority::Cluster, NeedsRestart),
-        (Authority::Etcd, NeedsRestart),
+        (Authority::Etcd, Reloads),
         (Authority::FrontProxy, NeedsRestart),
     ],
 };
@@ -183,11 +182,11 @@ fn etcd_members(config: &Config) -> Result<EtcdMembers, ConfigError> {
             "state.clusterRecord",
             "missing; a key rotation needs it to recognize this control plane's data in an external etcd",
         )?;
-        return Ok(EtcdMembers { endpoints: config.etcd.external.endpoints.clone(), replicas: None });
+        return EtcdMembers::new("etcd.external.endpoints", config.etcd.external.endpoints.clone(), None);
     }
 
     ensure(!endpoints.is_empty(), "peers.etcd.url", "missing; set it, or set etcd.external.endpoints")?;
-    Ok(EtcdMembers { endpoints, replicas: etcd.service_at(ports::ETCD_CLIENT).map(Into::into) })
+    EtcdMembers::new("peers.etcd.url", endpoints, etcd.service_at(ports::ETCD_CLIENT).map(Into::into))
 }
 
 #[cfg(test)]

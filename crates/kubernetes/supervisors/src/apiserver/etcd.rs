@@ -3,5 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod denial;
 pub(crate) mod external;
-pub(crate) mod proxy;
+pub(crate) mod members;
+pub(crate) mod overrides;
 pub(crate) mod read;
+mod socket;

@@ -34,7 +34,7 @@ use crate::controllers::health::Probes;
 use crate::controllers::kind::LEASE_NAMESPACE;
 use crate::controllers::leadership::Leadership;
 use crate::controllers::lease::LeaderLease;
-use crate::controllers::proxy::{ApiServerBackends, DISCONNECT_AFTER};
+use crate::controllers::proxy::ApiServerBackends;
 use crate::controllers::restore::RestoreDetector;
 use crate::controllers::shutdown::no_api_server_remains;
 use crate::controllers::standby::Standby;
@@ -372,7 +372,7 @@ fn start_proxy(
     };
     let registry = context.registry.clone();
     let report = move |line: &str| registry.detail("apiServers", line);
-    Proxy::start("API server", servers, DISCONNECT_AFTER, report).map(Some).map_err(RuntimeError::proxy_port)
+    Proxy::start("API server", servers, report).map(Some).map_err(RuntimeError::proxy_port)
 }
 
 impl Supervised for Controller {

@@ -4,11 +4,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use base_names::timings::health::{FAILOVER, READ_TIMEOUT, STALL};
+use base_names::timings::health::{READ_TIMEOUT, STALL};
 use base_status::{StatusDocument, StatusRegistry};
-use net::proxy::{
-    BackendState, Backends, DisconnectAfter, LookupError, PROMPT_WITHIN, Resolved, resolve_all,
-};
+use net::proxy::{BackendState, Backends, LookupError, PROMPT_WITHIN, Resolved, resolve_all};
 use net::tls::TlsFiles;
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
 use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
@@ -16,11 +14,6 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use crate::controllers::backend::{ApiServerView, Wait};
-
-/// When the proxy closes the connections to an API server: only if it is unresponsive. One that is
-/// not serving may be draining, and closes its connections itself.
-pub(crate) const DISCONNECT_AFTER: DisconnectAfter =
-    DisconnectAfter { unresponsive: FAILOVER, not_serving: None, terminating: None };
 
 /// The API servers, as backends of the proxy.
 pub(crate) struct ApiServerBackends {

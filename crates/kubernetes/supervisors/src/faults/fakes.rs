@@ -16,6 +16,7 @@ pub(super) const FROZEN: f64 = f64::INFINITY;
 pub(super) const HEALTHY: Situation = Situation {
     members: [0.0; 3],
     leader: Some(0),
+    has_one_member: false,
     api_servers: [0.0; 2],
     cannot_read: [false; 2],
     supervisors: 0.0,
@@ -31,6 +32,8 @@ pub(super) struct Situation {
     pub(super) members: [f64; 3],
     /// The etcd member that leads, or `None` while etcd has no leader.
     pub(super) leader: Option<usize>,
+    /// Whether the API servers know etcd as a single member. `leader: None` then means that it is away.
+    pub(super) has_one_member: bool,
     pub(super) api_servers: [f64; 2],
     /// Whether an API server passes /readyz, but cannot read objects.
     pub(super) cannot_read: [bool; 2],
@@ -50,8 +53,10 @@ pub(super) enum Event {
     EtcdProbe,
     Handshake,
     Restart(usize),
-    /// A proxy has closed the connection of this client.
+    /// A proxy has closed the connection of this client, or has ended its open calls.
     Closed(usize),
+    /// The watches of this API server have resumed on another member.
+    WatchesMoved(usize),
 }
 
 /// The index of the controller among the clients. The API servers come first.
@@ -64,8 +69,10 @@ pub(super) struct Fakes {
     fault_at: Instant,
     random: Cell<u32>,
     pub(super) registries: [StatusRegistry; 2],
-    /// The backend to which each client is connected.
+    /// The backend that gets each client's next request, or `None` while that waits.
     pub(super) connections: [Cell<Option<usize>>; 3],
+    /// The members to which the proxy of each API server ends all calls.
+    pub(super) lost_members: [RefCell<Vec<SocketAddr>>; 2],
     pub(super) is_alive: [Cell<bool>; 2],
     pub(super) events: RefCell<Vec<(f64, Event)>>,
 }
@@ -83,6 +90,7 @@ impl Fakes {
             random: Cell::new(seed),
             registries: ["0", "1"].map(|name| StatusRegistry::new(name, Component::KubeApiserver, "0")),
             connections: Default::default(),
+            lost_members: Default::default(),
             is_alive: Default::default(),
             events: RefCell::default(),
         }
@@ -113,10 +121,24 @@ impl Fakes {
         sleep(Duration::from_secs_f64(0.002 + of(self.situation()) * factor)).await;
     }
 
+    /// Begins a read by an API server, and returns a function for its member. A read stays with its member
+    /// until the proxy ends it, and the API server sends it again.
+    pub(super) fn call(&self, server: usize) -> impl Fn() -> Option<usize> {
+        let member = Cell::new(None);
+        move || {
+            if member.get().is_none_or(|it| self.lost_members[server].borrow().contains(&address(it))) {
+                member.set(self.connections[server].get());
+            }
+            member.get()
+        }
+    }
+
     /// Returns whether a linearizable read succeeds within `seconds`. `member` returns the etcd
-    /// member to which the client is connected. It is called repeatedly, because that can change.
+    /// member that has the read. It is called repeatedly, because that can change.
     pub(super) async fn read(&self, member: impl Fn() -> Option<usize>, seconds: u64) -> bool {
-        let delay = |it: Situation| it.leader.and(member()).map_or(FROZEN, |member| it.members[member]);
+        let delay = |it: Situation| {
+            member().filter(|_| it.leader.is_some()).map_or(FROZEN, |member| it.members[member])
+        };
         timeout(Duration::from_secs(seconds), self.delay(delay)).await.is_ok()
     }
 
@@ -134,7 +156,7 @@ impl Fakes {
             return rejection;
         }
         let is_allowed = !self.situation().etcd_denies[server];
-        let has_read = is_allowed && self.read(|| self.connections[server].get(), 2).await;
+        let has_read = is_allowed && self.read(self.call(server), 2).await;
         if has_read { HealthResponse::Healthy } else { HealthResponse::Failing(vec!["etcd".to_owned()]) }
     }
 
@@ -147,7 +169,8 @@ impl Fakes {
             return HealthResponse::Other(500);
         }
 
-        let member = || self.connections[server].get().filter(|_| !self.situation().cannot_read[server]);
+        let call = self.call(server);
+        let member = || call().filter(|_| !self.situation().cannot_read[server]);
         match self.read(member, 5).await {
             true => HealthResponse::Healthy,
             false if self.random.get().is_multiple_of(3) => HealthResponse::Unreachable("closed".to_owned()),

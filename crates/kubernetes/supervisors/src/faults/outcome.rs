@@ -30,8 +30,11 @@ pub(super) struct Outcome {
     /// The longest duration for which the liveness check kept failing.
     pub(super) liveness_failed_for: [f64; 2],
     pub(super) restarted: [f64; 2],
-    /// When the proxy first closed the API server's connection to an etcd member.
+    /// When the proxy first ended the API server's open calls to an etcd member.
     pub(super) left_member: [f64; 2],
+    pub(super) watches_moved: [f64; 2],
+    /// When the status first said that requests wait for etcd's only member.
+    pub(super) held_requests: [f64; 2],
     /// When the proxy first closed the controller's connection to an API server.
     pub(super) controller_moved: f64,
     pub(super) reasons: Vec<Reason>,
@@ -54,10 +57,7 @@ impl Outcome {
     #[track_caller]
     pub(super) fn closes_and_kills_nothing(&self) {
         self.holds("the controller keeps its connection", self.controller_moved.is_infinite());
-        self.holds(
-            "the API servers keep their connections",
-            self.left_member.iter().all(|it| it.is_infinite()),
-        );
+        self.holds("no call of an API server is ended", self.left_member.iter().all(|it| it.is_infinite()));
         self.holds("no child restarts", self.restarted.iter().all(|it| it.is_infinite()));
         self.holds("no child is killed", self.liveness_failed_for.iter().all(|it| *it < 30.0));
     }
@@ -90,7 +90,7 @@ async fn run(script: impl Fn(f64) -> Situation + 'static, seed: u32) -> Outcome 
     sleep(start).await;
     assert!(fakes.connections.iter().all(|it| it.get() == Some(0)));
 
-    let mut outcome = Outcome { unready: [NEVER; 2], ..Outcome::default() };
+    let mut outcome = Outcome { unready: [NEVER; 2], held_requests: [NEVER; 2], ..Outcome::default() };
     let mut last_alive = [0.0; 2];
     while fakes.time() < TROUBLE.end {
         let now = fakes.time();
@@ -99,6 +99,10 @@ async fn run(script: impl Fn(f64) -> Situation + 'static, seed: u32) -> Outcome 
         for (server, status) in statuses.iter().enumerate() {
             for (holds, time) in [
                 (!status.ready && outcome.unready[server].is_infinite(), &mut outcome.unready),
+                (
+                    status.holds_requests() && outcome.held_requests[server].is_infinite(),
+                    &mut outcome.held_requests,
+                ),
                 (status.ready, &mut outcome.last_ready),
                 (status.is_working(), &mut outcome.last_working),
                 (!status.is_working(), &mut outcome.last_not_working),
@@ -128,6 +132,7 @@ async fn run(script: impl Fn(f64) -> Situation + 'static, seed: u32) -> Outcome 
     Outcome {
         restarted: [0, 1].map(Event::Restart).map(first),
         left_member: [0, 1].map(Event::Closed).map(first),
+        watches_moved: [0, 1].map(Event::WatchesMoved).map(first),
         controller_moved: first(Event::Closed(CONTROLLER)),
         load: [Event::ApiServerProbe, Event::EtcdProbe, Event::Handshake].map(count).into(),
         ..outcome

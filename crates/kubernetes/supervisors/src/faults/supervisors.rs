@@ -8,14 +8,15 @@ use base_names::Serving;
 use base_names::timings::LeaseTimings;
 use base_names::timings::health::{PROBE_INTERVAL, READ_TIMEOUT};
 use base_status::State;
+use etcd_proxy::route;
 use futures_util::future::{FutureExt as _, LocalBoxFuture};
-use net::proxy::{BackendState, Backends, LookupError, Monitor, Preference, ProxyWatch, Resolved};
+use net::proxy::{BackendState, Backends, LookupError, Monitor, ProxyWatch, Resolved};
 use supervisor_runtime::lifecycle::Timings;
 use supervisor_runtime::probes::health::HealthResponse;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::apiserver::etcd;
 use crate::apiserver::health::decision::Probe;
 use crate::apiserver::health::probes::{Probes, Surroundings};
 use crate::controllers::backend::ApiServerView;
@@ -26,15 +27,14 @@ use crate::faults::fakes::{CONTROLLER, Event, Fakes, STEP, address};
 /// shifts the polls of the first API server against the other processes.
 pub(super) fn start(fakes: &Rc<Fakes>, offset: Duration) {
     for (server, offset) in [offset, Duration::ZERO].into_iter().enumerate() {
-        let monitor =
-            Monitor::start("member", Members(Rc::clone(fakes)), etcd::proxy::DISCONNECT_AFTER, |_| {});
+        let monitor = Monitor::start("member", Members(Rc::clone(fakes)), |_| {});
         spawn_local(supervise(ApiServer { fakes: Rc::clone(fakes), server, etcd: monitor.watch() }, offset));
-        spawn_local(client(Rc::clone(fakes), server, monitor));
+        spawn_local(route_calls(Rc::clone(fakes), server, monitor));
     }
 
     let backends = ApiServers { fakes: Rc::clone(fakes), created: Instant::now() };
-    let monitor = Monitor::start("API server", backends, proxy::DISCONNECT_AFTER, |_| {});
-    spawn_local(client(Rc::clone(fakes), CONTROLLER, monitor));
+    let monitor = Monitor::start("API server", backends, |_| {});
+    spawn_local(controller(Rc::clone(fakes), monitor));
 }
 
 /// Polls an API server as the lifecycle does.
@@ -59,40 +59,76 @@ async fn supervise(surroundings: ApiServer, offset: Duration) {
     }
 }
 
-/// Keeps a child's connection open, and sends requests at the rate of its Lease renewals.
-async fn client(fakes: Rc<Fakes>, client: usize, mut monitor: Monitor) {
-    sleep(if client == CONTROLLER { 15 * PROBE_INTERVAL } else { STEP }).await;
-    loop {
-        let routing =
-            monitor.routing.wait_for(|it| it.preference != Preference::NextLeader).await.unwrap().clone();
-        let chosen = if let Preference::Leader(it) = routing.preference { it } else { routing.usable[0] };
-        let backend = usize::from(chosen.port());
-        let last_received = monitor.usage.connected(chosen);
-        fakes.connections[client].set(Some(backend));
+/// Routes an API server's calls and its watches, as its proxy does.
+async fn route_calls(fakes: Rc<Fakes>, server: usize, monitor: Monitor) {
+    let mut last_used = None;
+    let mut watched = None;
+    let mut preference = (monitor.routing.borrow().preference, Instant::now());
+    let mut next_request = Instant::now();
+    let mut open_calls: Vec<(SocketAddr, AbortOnDropHandle<()>)> = Vec::new();
 
-        let request = || {
+    loop {
+        sleep(STEP).await;
+        let routing = monitor.routing.borrow().clone();
+        if routing.preference != preference.0 {
+            preference = (routing.preference, Instant::now());
+        }
+
+        let chosen = route::candidates(&routing, last_used, Duration::ZERO).first().copied();
+        last_used = chosen.or(last_used);
+        fakes.connections[server].set(chosen.map(|it| usize::from(it.port())));
+        fakes.lost_members[server].replace(routing.lost.clone());
+
+        open_calls.retain(|(_, call)| !call.is_finished());
+        if open_calls.extract_if(.., |(member, _)| routing.lost.contains(member)).count() > 0 {
+            fakes.record(Event::Closed(server));
+        }
+
+        let must_leave = |member| {
+            routing.lost.contains(&member) || route::watches_leave(&routing, member, preference.1.elapsed())
+        };
+        if watched.take_if(|(member, _)| must_leave(*member)).is_some() {
+            fakes.record(Event::WatchesMoved(server));
+        }
+
+        let Some(member) = chosen else { continue };
+        watched.get_or_insert_with(|| (member, monitor.usage.connected(member)));
+
+        // An API server forwards the Lease renewals of four controllers.
+        if Instant::now() >= next_request {
+            next_request = Instant::now() + LeaseTimings::UPSTREAM.retry_period / 4;
+            let (fakes, last_received) = (Rc::clone(&fakes), monitor.usage.connected(member));
+            let call = spawn_local(async move {
+                fakes.read(|| Some(usize::from(member.port())), 60).await;
+                last_received.set(Instant::now());
+            });
+            open_calls.push((member, AbortOnDropHandle::new(call)));
+        }
+    }
+}
+
+/// Keeps the controller's connection open, and sends requests at the rate of its Lease renewals.
+async fn controller(fakes: Rc<Fakes>, mut monitor: Monitor) {
+    sleep(15 * PROBE_INTERVAL).await;
+    loop {
+        let chosen = monitor.routing.borrow().usable[0];
+        let server = usize::from(chosen.port());
+        let last_received = monitor.usage.connected(chosen);
+        fakes.connections[CONTROLLER].set(Some(server));
+
+        let pause = LeaseTimings::UPSTREAM.retry_period;
+        while timeout(pause, monitor.routing.wait_for(|it| it.lost.contains(&chosen))).await.is_err() {
             let fakes = Rc::clone(&fakes);
             let last_received = Rc::downgrade(&last_received);
             spawn_local(async move {
-                // A controller reaches etcd through its API server's connection.
-                let member =
-                    || if client == CONTROLLER { fakes.connections[backend].get() } else { Some(backend) };
-                if client == CONTROLLER {
-                    fakes.livez(backend).await;
-                }
-                fakes.read(member, 60).await;
+                fakes.livez(server).await;
+                fakes.read(fakes.call(server), 60).await;
                 last_received.upgrade().inspect(|it| it.set(Instant::now()));
-            })
-        };
-
-        // An API server forwards the requests of four controllers.
-        let pause = LeaseTimings::UPSTREAM.retry_period / if client == CONTROLLER { 1 } else { 4 };
-        while timeout(pause, monitor.routing.wait_for(|it| it.lost.contains(&chosen))).await.is_err() {
-            request();
+            });
         }
 
-        fakes.connections[client].take();
-        fakes.record(Event::Closed(client));
+        fakes.connections[CONTROLLER].take();
+        fakes.record(Event::Closed(CONTROLLER));
     }
 }
 
@@ -149,6 +185,10 @@ impl Surroundings for ApiServer {
 
     fn etcd_stalls(&self) -> bool {
         self.etcd.is_stalled()
+    }
+
+    fn etcd_is_single(&self) -> bool {
+        self.fakes.situation().has_one_member
     }
 
     fn restart(&self, _why: &str) {

@@ -1,4 +1,4 @@
-//! Forwarding over real sockets: round-robin, failover, waiting, draining and shutdown.
+//! Forwarding over real sockets: round-robin, failover, waiting and shutdown.
 
 use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -164,100 +164,6 @@ async fn only_connections_to_a_lost_backend_are_closed() {
         assert!(to_first.read_u8().await.is_err());
         to_second.write_all(b"x").await.unwrap();
         assert_eq!(to_second.read_u8().await.unwrap(), b'x');
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn connections_go_to_the_leader_and_wait_for_the_next_one() {
-    with_timeout(async {
-        let (first, second) = (lettered_server(b'a').await, lettered_server(b'b').await);
-        let led_by = |leader| Routing { preference: Preference::Leader(leader), ..usable([first, second]) };
-        let ready = watch::Sender::new(led_by(second));
-        let (proxy, _stop) = proxy(&ready).await;
-
-        for _ in 0..4 {
-            assert_eq!(letter_of(proxy).await, b'b');
-        }
-
-        ready.send_replace(Routing { preference: Preference::NextLeader, ..usable([first]) });
-        let mut client = TcpStream::connect(proxy).await.unwrap();
-        let waiting = tokio::time::timeout(Duration::from_millis(500), client.read_u8()).await;
-        assert!(waiting.is_err(), "connected without a leader: {waiting:?}");
-
-        ready.send_replace(led_by(first));
-        assert_eq!(client.read_u8().await.unwrap(), b'a');
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn an_unreachable_leader_triggers_a_probe_and_then_a_fallback() {
-    with_timeout(async {
-        let gone = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-        let follower = lettered_server(b'a').await;
-        let ready =
-            watch::Sender::new(Routing { preference: Preference::Leader(gone), ..usable([gone, follower]) });
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (proxy, usage) = (listener.local_addr().unwrap(), Rc::<crate::proxy::usage::Usage>::default());
-        let failures = ConnectFailures::new(Rc::clone(&usage), None);
-        let serve = serve_with(listener, ready.subscribe(), CancellationToken::new(), failures);
-        tokio::task::spawn_local(serve);
-
-        let began = Instant::now();
-        let mut client = TcpStream::connect(proxy).await.unwrap();
-        assert_eq!(usage.take_failures().await, [gone].into());
-        assert!(began.elapsed() < LEADER_WAIT);
-        assert_eq!(client.read_u8().await.unwrap(), b'a');
-        assert!(began.elapsed() >= LEADER_WAIT);
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_slow_terminating_backend_gets_time_to_answer() {
-    let (backend, idle) = (SocketAddr::from(([10, 0, 0, 1], 1)), Duration::from_millis(250));
-    let failures = ConnectFailures::new(Rc::default(), Some(idle));
-    failures.failed(backend, &io::ErrorKind::ConnectionRefused.into());
-    for (slow_to_drain, expected) in [(vec![], idle), (vec![backend], SLOW_DRAIN_IDLE)] {
-        let routing = watch::Sender::new(Routing { slow_to_drain, ..Routing::default() });
-        let last_active = Cell::new(Instant::now());
-        until_drained(routing.subscribe(), backend, &failures, &last_active).await;
-        assert_eq!(last_active.get().elapsed(), expected);
-    }
-}
-
-#[tokio::test]
-async fn connections_to_a_terminating_leader_close_once_idle() {
-    with_timeout(async {
-        let ends = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let leader = ends.local_addr().unwrap();
-        let ready =
-            watch::Sender::new(Routing { preference: Preference::Leader(leader), ..usable([leader]) });
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (proxy, quiet) = (listener.local_addr().unwrap(), Duration::from_secs(2));
-        let failures = ConnectFailures::new(Rc::default(), Some(quiet));
-        let serve = serve_with(listener, ready.subscribe(), CancellationToken::new(), failures);
-        tokio::task::spawn_local(serve);
-
-        let mut old = TcpStream::connect(proxy).await.unwrap();
-        let (mut of_leader, _) = ends.accept().await.unwrap();
-        drop(ends);
-
-        let _refused = TcpStream::connect(proxy).await.unwrap();
-        for _ in 0..10 {
-            assert!(tokio::time::timeout(quiet / 8, old.read_u8()).await.is_err(), "closed while active");
-            of_leader.write_all(b"x").await.unwrap();
-            assert_eq!(old.read_u8().await.unwrap(), b'x');
-        }
-
-        let mut held = TcpStream::connect(proxy).await.unwrap();
-        assert!(old.read_u8().await.is_err(), "the idle connection must be closed");
-        assert_eq!(of_leader.read(&mut [0]).await.unwrap_or_default(), 0, "the leader's side must be closed");
-
-        let next = lettered_server(b'b').await;
-        ready.send_replace(Routing { preference: Preference::Leader(next), ..usable([next]) });
-        assert_eq!(held.read_u8().await.unwrap(), b'b');
     })
     .await;
 }

@@ -71,9 +71,6 @@ async fn until(summary: &mut watch::Receiver<String>, words: &str) {
     assert!(found, "{words}: {}", *summary.borrow());
 }
 
-const DISCONNECT: DisconnectAfter =
-    DisconnectAfter { unresponsive: Duration::from_secs(1), not_serving: None, terminating: None };
-
 #[tokio::test]
 async fn connections_leave_an_unresponsive_backend_and_survive_a_dns_outage() {
     LocalSet::new()
@@ -82,7 +79,7 @@ async fn connections_leave_an_unresponsive_backend_and_survive_a_dns_outage() {
             let replicas = Scripted::default();
             let (report, mut summary) = watch::channel(String::new());
             let report = move |line: &str| drop(report.send(line.to_owned()));
-            let proxy = Proxy::start("test", replicas.clone(), DISCONNECT, report).unwrap();
+            let proxy = Proxy::start("test", replicas.clone(), report).unwrap();
 
             until(&mut summary, "no name server").await;
             assert_eq!(proxy.watch().skip_if_unavailable().as_deref(), Some("no name server"));
@@ -123,7 +120,7 @@ async fn connections_and_watchers_wake_when_the_only_backend_starts_serving() {
             replicas.says(address, Some(BackendState::Unresponsive("refused".into())));
             let (report, mut summary) = watch::channel(String::new());
             let report = move |line: &str| drop(report.send(line.to_owned()));
-            let proxy = Proxy::start("test", replicas.clone(), DISCONNECT, report).unwrap();
+            let proxy = Proxy::start("test", replicas.clone(), report).unwrap();
             until(&mut summary, "refused").await;
 
             let _client = TcpStream::connect(proxy.address()).await.unwrap();
@@ -170,7 +167,7 @@ async fn an_unresolved_backend_is_kept_only_if_it_is_in_use_or_its_lookup_timed_
         .run_until(async {
             let (report, mut summary) = watch::channel(String::new());
             let report = move |line: &str| drop(report.send(line.to_owned()));
-            let monitor = Monitor::start("test", Changing::default(), DISCONNECT, report);
+            let monitor = Monitor::start("test", Changing::default(), report);
             let connection = monitor.usage.connected(([127, 0, 0, 1], 2).into());
             until(&mut summary, "127.0.0.1:2 is serving; 127.0.0.1:3 is serving").await;
             drop(connection);
@@ -222,7 +219,7 @@ async fn a_refused_or_timed_out_connection_is_a_doubt() {
             for address in [refusing.local_addr().unwrap(), dropping.local_addr().unwrap()] {
                 let (report, mut summary) = watch::channel(String::new());
                 let report = move |line: &str| drop(report.send(line.to_owned()));
-                let proxy = Proxy::start("test", Trusted(address), DISCONNECT, report).unwrap();
+                let proxy = Proxy::start("test", Trusted(address), report).unwrap();
                 until(&mut summary, "is serving").await;
                 let _client = TcpStream::connect(proxy.address()).await.unwrap();
                 until(&mut summary, "doubted").await;

@@ -6,10 +6,6 @@ use proptest::prelude::*;
 use super::*;
 use crate::proxy::routing::BackendState::{Leader, Serving, Slow};
 
-const API: DisconnectAfter =
-    DisconnectAfter { unresponsive: seconds(3), not_serving: None, terminating: None };
-const ETCD: DisconnectAfter =
-    DisconnectAfter { not_serving: Some(seconds(3)), terminating: Some(seconds(1)), ..API };
 const UNRESPONSIVE: BackendState = BackendState::Unresponsive(String::new());
 const NOT_SERVING: BackendState = BackendState::NotServing(String::new());
 
@@ -21,8 +17,8 @@ fn address(port: u16) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], port))
 }
 
-fn two_backends(disconnect_after: DisconnectAfter) -> Pool {
-    let mut pool = Pool::new(disconnect_after, false);
+fn two_backends() -> Pool {
+    let mut pool = Pool::new(false);
     pool.found([1, 2].map(address), seconds(0));
     pool
 }
@@ -35,21 +31,19 @@ fn probe(pool: &mut Pool, port: u16, state: BackendState, [start, end]: [u64; 2]
 
 #[test]
 fn the_time_to_close_depends_on_both_backends() {
-    // The proxy, the backend's state before and during the fault, whether it answers clients, the
-    // other one.
-    for (proxy, before, during, answers, other, expected) in [
-        (API, Serving, UNRESPONSIVE, true, Serving, Some(3)),
-        (API, Slow, UNRESPONSIVE, false, Serving, Some(3)),
-        (API, Slow, UNRESPONSIVE, true, Serving, Some(10)),
-        (API, Serving, UNRESPONSIVE, false, Slow, Some(6)),
-        (API, Serving, UNRESPONSIVE, true, Slow, Some(10)),
-        (API, Serving, UNRESPONSIVE, false, UNRESPONSIVE, None),
-        (API, Serving, Slow, false, Serving, None),
-        (API, Serving, NOT_SERVING, false, Serving, None),
-        (ETCD, Serving, NOT_SERVING, false, Leader, Some(3)),
-        (ETCD, Serving, NOT_SERVING, true, Leader, Some(10)),
+    // The backend's state before and during the fault, whether it answers clients, and the other one.
+    for (before, during, answers, other, expected) in [
+        (Serving, UNRESPONSIVE, true, Serving, Some(3)),
+        (Slow, UNRESPONSIVE, false, Serving, Some(3)),
+        (Slow, UNRESPONSIVE, true, Serving, Some(10)),
+        (Serving, UNRESPONSIVE, false, Slow, Some(6)),
+        (Serving, UNRESPONSIVE, true, Slow, Some(10)),
+        (Serving, UNRESPONSIVE, false, UNRESPONSIVE, None),
+        (Serving, Slow, false, Serving, None),
+        (Serving, NOT_SERVING, false, Serving, None),
+        (Leader, NOT_SERVING, false, Leader, None),
     ] {
-        let mut pool = two_backends(proxy);
+        let mut pool = two_backends();
         let lost_at = (0..60).find(|&now| {
             probe(&mut pool, 1, other.clone(), [now; 2]);
             probe(&mut pool, 2, if now < 2 { &before } else { &during }.clone(), [now; 2]);
@@ -62,7 +56,7 @@ fn the_time_to_close_depends_on_both_backends() {
 
 #[test]
 fn without_a_serving_backend_responsive_ones_are_used() {
-    let mut pool = two_backends(API);
+    let mut pool = two_backends();
     probe(&mut pool, 1, UNRESPONSIVE, [0, 0]);
     probe(&mut pool, 2, NOT_SERVING, [0, 0]);
     assert_eq!(pool.routing(seconds(60)).usable, [address(2)]);
@@ -72,7 +66,7 @@ fn without_a_serving_backend_responsive_ones_are_used() {
 
 #[test]
 fn the_leader_is_preferred_and_the_wait_for_the_next_one_is_bounded() {
-    let mut pool = two_backends(ETCD);
+    let mut pool = two_backends();
     probe(&mut pool, 1, Serving, [0, 0]);
     assert_eq!(pool.routing(seconds(0)).preference, Preference::Any, "there was no leader yet");
 
@@ -90,26 +84,35 @@ fn the_leader_is_preferred_and_the_wait_for_the_next_one_is_bounded() {
 }
 
 #[test]
-fn followers_get_connections_once_the_leader_is_lost_but_not_while_it_stops() {
-    for (state, expected) in [(UNRESPONSIVE, Preference::Any), (NOT_SERVING, Preference::NextLeader)] {
-        let mut pool = two_backends(ETCD);
+fn a_follower_gets_calls_once_it_shows_that_it_has_a_leader() {
+    for state in [UNRESPONSIVE, NOT_SERVING] {
+        let mut pool = two_backends();
         probe(&mut pool, 2, Leader, [0, 0]);
         probe(&mut pool, 2, state, [1, 2]);
-        for now in 1..4 {
-            probe(&mut pool, 1, Serving, [now; 2]);
-        }
-        assert_eq!(pool.routing(seconds(3)).preference, Preference::NextLeader);
+        probe(&mut pool, 1, Serving, [2, 2]);
+        assert_eq!(pool.routing(seconds(3)).preference, Preference::NextLeader, "the leader may be stopping");
 
-        probe(&mut pool, 1, Serving, [4, 4]);
-        assert_eq!(pool.routing(seconds(4)).preference, expected);
+        probe(&mut pool, 1, Serving, [3, 3]);
+        assert_eq!(pool.routing(seconds(3)).preference, Preference::Any);
     }
+}
+
+#[test]
+fn calls_do_not_wait_after_a_handover() {
+    let mut pool = two_backends();
+    probe(&mut pool, 2, Leader, [0, 0]);
+    probe(&mut pool, 1, Serving, [0, 0]);
+    probe(&mut pool, 2, Serving, [1, 1]);
+
+    assert_eq!(pool.routing(seconds(1)).preference, Preference::Any);
+    assert_eq!(pool.advance(seconds(1)), [address(1)], "the search for the next leader begins");
 }
 
 #[test]
 fn a_replaced_leader_is_lost_at_once_only_if_it_sends_nothing() {
     let at = Duration::from_millis;
     for (last_received, lost_at) in [(at(9_500), at(11_300)), (at(11_100), at(12_100))] {
-        let mut pool = two_backends(ETCD);
+        let mut pool = two_backends();
         probe(&mut pool, 1, Leader, [0, 0]);
         probe(&mut pool, 2, Serving, [0, 0]);
         pool.advance(seconds(10));
@@ -129,7 +132,7 @@ fn a_replaced_leader_is_lost_at_once_only_if_it_sends_nothing() {
 
 #[test]
 fn a_spare_is_probed_rarely_until_another_probe_is_late() {
-    let mut pool = two_backends(ETCD);
+    let mut pool = two_backends();
     assert_eq!(pool.advance(seconds(0)), [1, 2].map(address));
     probe(&mut pool, 1, Leader, [0, 0]);
     probe(&mut pool, 2, Serving, [0, 0]);
@@ -143,7 +146,7 @@ proptest! {
     fn backends_that_pass_now_and_then_keep_their_connections(
         gaps in [2..10_u64, 2..10], offset in 0..10_u64,
     ) {
-        let mut pool = two_backends(API);
+        let mut pool = two_backends();
         for now in 0..100 {
             for (port, passes) in [(1, now % gaps[0] == 0), (2, (now + offset) % gaps[1] == 0)] {
                 probe(&mut pool, port, if passes { Serving } else { UNRESPONSIVE }, [now; 2]);
@@ -155,9 +158,8 @@ proptest! {
     #[test]
     fn a_backend_is_lost_only_if_it_fails_while_another_serves(
         steps in prop::collection::vec((1..4_u16, 0..5_usize, 0..3_u64, any::<[bool; 3]>()), 0..60),
-        proxy in prop::sample::select(vec![API, ETCD]),
     ) {
-        let (mut pool, mut now, mut last) = (Pool::new(proxy, false), 0, BTreeMap::new());
+        let (mut pool, mut now, mut last) = (Pool::new(false), 0, BTreeMap::new());
         for (port, state, pause, listed) in steps {
             let state = [Serving, Slow, Leader, NOT_SERVING, UNRESPONSIVE][state].clone();
             now += pause;

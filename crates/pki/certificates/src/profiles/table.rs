@@ -123,7 +123,7 @@ pub(super) const TABLE: [ProfileRow; 25] = [
         "apiserver-etcd-client",
         Authority::Etcd,
         identities::ETCD_CLIENT_USER,
-        "kube-apiserver --etcd-certfile, at every handshake",
+        "the API server's supervisor, at every handshake with etcd",
     ),
     ProfileRow {
         organization: Some(identities::KUBELET_CLIENTS_GROUP),

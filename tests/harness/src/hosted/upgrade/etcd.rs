@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{TIMEOUT, Upgrade, etcd_version, series};
 use crate::Status;
 use crate::eventually;
-use crate::load::assert_leader_transfers;
+use crate::load::assert_planned_etcd_change;
 
 impl Upgrade<'_> {
     /// Upgrades all members. Leadership moves once, which may fail a write.
@@ -27,7 +27,7 @@ impl Upgrade<'_> {
         println!("etcd from {} to {} in {:.1?}", self.older.etcd, self.newer.etcd, started.elapsed());
         self.plane.until_healthy(TIMEOUT).await;
         self.until_etcd_cluster_version(self.newer).await;
-        assert_leader_transfers(&load.finish("etcd upgraded by one value").await, 1);
+        assert_planned_etcd_change(&load.finish("etcd upgraded by one value").await);
     }
 
     /// Upgrades one member and rolls back. etcd allows that until all members are upgraded.
@@ -56,8 +56,7 @@ impl Upgrade<'_> {
         .await;
 
         let report = load.finish("a partial etcd upgrade rolled back").await;
-        // The leader is replaced last, so leadership has not moved.
-        assert_leader_transfers(&report, 0);
+        assert_planned_etcd_change(&report);
         self.until_etcd_cluster_version(self.older).await;
     }
 

@@ -73,14 +73,9 @@ impl Stalls {
     /// Counts the writes that a stall can have failed, given the intervals of writes that etcd
     /// aborted.
     ///
-    /// A stall fails a write in two ways:
-    ///
-    /// - It delays an in-flight write past a short timeout. API servers disconnect from a
-    ///   terminating member after 250 ms without traffic (`docs/design/etcd.md#leader-connections`).
-    /// - A leader that waits for its disk loses leadership. It silently drops the writes that it
-    ///   accepts until it learns of the new leader, and etcd times them out after seven seconds.
-    ///
-    /// In both cases the stall is at the start of the write, never later in those seven seconds.
+    /// A leader that waits for its disk loses leadership. It silently drops the writes that it accepts until
+    /// it learns of the new leader, and etcd times them out after seven seconds. The stall is at the start of
+    /// such a write, never later in those seven seconds.
     pub fn explained_failures(&self, aborted: &[(Moment, Moment)]) -> u64 {
         let by_any = |begun, ended| self.0.iter().any(|it| it.can_fail(begun, ended));
         aborted.iter().filter(|(begun, ended)| by_any(*begun, *ended)).count() as u64

@@ -6,9 +6,7 @@ use std::time::Duration;
 use base_names::Serving;
 use base_names::timings::health::{PROBE_INTERVAL, READ_TIMEOUT};
 use etcd_planner::health::{Diagnosis, LIVENESS_TIMEOUT, MemberHealth, Observation, Probe};
-use etcd_planner::{
-    DiskMonitor, DiskState, HUNG_FLUSH, Handover, HandoverPlanner, HandoverView, MemberId, Successor,
-};
+use etcd_planner::{DiskMonitor, DiskState, HUNG_FLUSH, HandoverPlanner, HandoverView, MemberId, Successor};
 
 /// Times in this module are milliseconds.
 const STEP: u64 = 50;
@@ -43,7 +41,6 @@ pub(super) struct Outcome {
     pub(super) killed: Option<u64>,
     pub(super) disk_reported: Option<u64>,
     pub(super) transferred: Option<u64>,
-    pub(super) restarted: Option<u64>,
     pub(super) reads: u64,
     pub(super) flushes: u64,
     pub(super) most_open_reads: usize,
@@ -64,7 +61,6 @@ struct Supervisor {
     flush_at: u64,
     next_diagnosis: Duration,
     failing_since: Option<u64>,
-    last_led: Option<Duration>,
     outcome: Outcome,
 }
 
@@ -179,14 +175,10 @@ impl Cluster {
             me.health.observe(Observation::Diagnosis(found), now);
         }
 
-        me.last_led = leads.then_some(now).or(me.last_led);
-        let view =
-            HandoverView { disk: me.disk, leads, last_led: me.last_led, voters: MEMBERS.len(), candidates };
-        let action = me.handover.plan(&view, now);
-        match action {
-            Some(Handover::Transfer(to)) => self.leader = to.0 as usize,
-            Some(Handover::Restart) => me.last_led = None,
-            None => {}
+        let view = HandoverView { disk: me.disk, leads, voters: MEMBERS.len(), candidates };
+        let successor = me.handover.plan(&view, now);
+        if let Some(successor) = successor {
+            self.leader = successor.0 as usize;
         }
 
         let (is_ready, outcome) = (me.is_ready(), &mut me.outcome);
@@ -197,8 +189,7 @@ impl Cluster {
             (&mut outcome.left_behind, me.health.is_left_behind(now)),
             (&mut outcome.killed, me.failing_since.is_some_and(|at| now >= time(at) + LIVENESS_TIMEOUT)),
             (&mut outcome.disk_reported, me.disk.state() != DiskState::Healthy),
-            (&mut outcome.transferred, matches!(action, Some(Handover::Transfer(_)))),
-            (&mut outcome.restarted, action == Some(Handover::Restart)),
+            (&mut outcome.transferred, successor.is_some()),
         ] {
             *first = first.or(holds.then_some(elapsed));
         }

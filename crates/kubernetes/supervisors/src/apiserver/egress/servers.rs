@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base_names::ports;
-use base_names::timings::health::{FAILOVER, READ_TIMEOUT};
+use base_names::timings::health::READ_TIMEOUT;
 use base_status::{SLOW_INTERVAL, StatusDocument, StatusRegistry};
 use base_telemetry::error_chain;
 use net::health::HealthClient;
-use net::proxy::{BackendState, Backends, Balancer, DisconnectAfter, LookupError, Resolved, resolve_all};
+use net::proxy::{BackendState, Backends, Balancer, LookupError, Resolved, resolve_all};
 use net::tls::{CachedClient, TlsError, TlsFiles, client_configuration};
 use supervisor_runtime::{ReplicaService, RuntimeError};
 use tokio::net::TcpStream;
@@ -24,10 +24,6 @@ use tokio_rustls::client::TlsStream;
 
 use super::dial::{self, TunnelError};
 
-/// When the balancer closes the tunnels through a server. A server without agents or a draining
-/// server closes its tunnels itself.
-const DISCONNECT_AFTER: DisconnectAfter =
-    DisconnectAfter { unresponsive: FAILOVER, not_serving: None, terminating: None };
 /// The most attempts that run in addition to one for each dial. Each uses a file descriptor.
 const MAX_PARALLEL_ATTEMPTS: usize = 128;
 /// How long a server has for the TLS handshake, and then to open a tunnel. This exceeds the 10 s that
@@ -70,7 +66,7 @@ impl Servers {
         };
 
         let report = move |line: &str| registry.detail("konnectivityServers", line);
-        let balancer = Balancer::start("konnectivity server", probes, DISCONNECT_AFTER, report);
+        let balancer = Balancer::start("konnectivity server", probes, report);
 
         Ok(Self {
             balancer,

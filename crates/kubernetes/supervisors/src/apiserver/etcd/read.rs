@@ -6,22 +6,25 @@
 
 use std::cell::Cell;
 use std::fmt;
-use std::rc::Rc;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use base_status::StatusRegistry;
 use base_wait::{CheckResult, Condition};
-use etcd_api::{ConnectError, MemberClient, describe_error, etcd_client};
+use etcd_api::{
+    ConnectError, MemberClient, describe_error, etcd_client, etcd_client_for_address,
+    etcd_client_for_address_without_timeout, etcd_client_without_timeout,
+};
 use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp};
 use etcd_planner::stored::KeySpace;
-use net::proxy::ProxyWatch;
+use etcd_proxy::ProxyHandle;
 use net::tls::TlsFiles;
 use tokio::task::{JoinError, JoinSet, spawn_local};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::apiserver::etcd::denial::{self, Denial};
 
-/// Poll interval for the cluster ID, which changes only when an operator runs a recovery.
+/// How often an etcd without a proxy is checked for a denial.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The ID of an etcd cluster.
@@ -97,12 +100,13 @@ fn list_failures(failures: &[FailedRead]) -> String {
     messages.join("; ")
 }
 
-/// etcd, as the API server reaches it.
+/// etcd, as the API server's supervisor reaches it. It connects to the members itself, because the proxy
+/// would hold its requests instead of naming their error.
 #[derive(Debug, Clone)]
 pub(crate) struct EtcdQuorum {
     pub(crate) endpoints: Vec<String>,
-    /// The proxy, if there is one.
-    pub(crate) proxy: Option<ProxyWatch>,
+    /// The child's proxy. An adopted API server has none.
+    pub(crate) proxy: Option<ProxyHandle>,
     /// The address for status messages.
     pub(crate) display_name: String,
     pub(crate) files: TlsFiles,
@@ -127,9 +131,19 @@ impl EtcdQuorum {
         }
     }
 
+    /// Returns whether etcd is known to have only one member, which is away while its Pod is replaced.
+    pub(crate) fn is_single_member(&self) -> bool {
+        self.proxy.as_ref().is_some_and(ProxyHandle::is_single_member)
+    }
+
+    /// Returns the member that the proxy prefers, and the name in its certificate.
+    fn preferred_member(&self) -> Option<(SocketAddr, String)> {
+        self.proxy.as_ref()?.serving_member()
+    }
+
     /// Returns the only endpoint, or else the first that responds. A client with all endpoints would
     /// also use members that are down.
-    pub(crate) async fn working_endpoints(&self) -> Result<Vec<String>, EtcdError> {
+    async fn working_endpoints(&self) -> Result<Vec<String>, EtcdError> {
         if self.endpoints.len() == 1 {
             return Ok(self.endpoints.clone());
         }
@@ -138,7 +152,20 @@ impl EtcdQuorum {
     }
 
     pub(crate) async fn client(&self) -> Result<etcd_client::Client, EtcdError> {
-        Ok(etcd_client(&self.working_endpoints().await?, &self.files).await?)
+        Ok(match self.preferred_member() {
+            Some((address, name)) => etcd_client_for_address(&name, address, &self.files).await?,
+            None => etcd_client(&self.working_endpoints().await?, &self.files).await?,
+        })
+    }
+
+    /// Like [`Self::client`], for requests that may take long.
+    pub(crate) async fn client_without_timeout(&self) -> Result<etcd_client::Client, EtcdError> {
+        Ok(match self.preferred_member() {
+            Some((address, name)) => {
+                etcd_client_for_address_without_timeout(&name, address, &self.files).await?
+            }
+            None => etcd_client_without_timeout(&self.working_endpoints().await?, &self.files).await?,
+        })
     }
 
     /// Names the largest resources for the memory warning. Returns `None` if a request fails, or if
@@ -147,13 +174,17 @@ impl EtcdQuorum {
         if !self.prefix.is_empty() {
             return None;
         }
-        let endpoint = self.working_endpoints().await.ok()?.pop()?;
-        let client = MemberClient::new(&endpoint, &self.files).await.ok()?;
+        let (address, name) = self.preferred_member()?;
+        let client = MemberClient::at_address(&name, address, &self.files).await.ok()?;
         Box::pin(client.largest_resources()).await.ok().flatten()
     }
 
-    pub(crate) async fn read(&self) -> Result<EtcdCluster, NoMemberResponds> {
-        self.first_response().await.map(|(_, cluster)| cluster)
+    pub(crate) async fn read(&self) -> Result<EtcdCluster, EtcdError> {
+        let Some((address, name)) = self.preferred_member() else {
+            return Ok(self.first_response().await?.1);
+        };
+        linearizable_read(&mut etcd_client_for_address(&name, address, &self.files).await?, &self.prefix)
+            .await
     }
 
     /// Reads from all endpoints and returns the first success. Clients are new each time, because
@@ -183,25 +214,14 @@ impl EtcdQuorum {
         Err(NoMemberResponds(failures))
     }
 
-    /// Keeps `serving` updated with the responding cluster, and reports a denial, until the handle is
-    /// dropped. Must be called in a `LocalSet`, and only if there is no proxy.
-    pub(crate) fn monitor(
-        self,
-        serving: Rc<Cell<Option<EtcdCluster>>>,
-        registry: StatusRegistry,
-    ) -> AbortOnDropHandle<()> {
+    /// Reports a denial until the handle is dropped. Must be called in a `LocalSet`, and only if there is no
+    /// proxy.
+    pub(crate) fn monitor(self, registry: StatusRegistry) -> AbortOnDropHandle<()> {
         AbortOnDropHandle::new(spawn_local(async move {
             let reader = EtcdReader::default();
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                registry.until_awake().await;
-
-                let read = reader.read(&self).await;
-                if let Ok(cluster) = read {
-                    serving.set(Some(cluster));
-                }
-
-                let denied = read.err().and_then(|error| error.denial());
+                let denied = reader.read(&self).await.err().and_then(|error| error.denial());
                 registry.failure(denial::CHECK, denied.map(|it| it.problem(&self.prefix)));
             }
         }))
@@ -218,9 +238,9 @@ impl EtcdReader {
             Some(client) => client,
             None => etcd.client().await?,
         };
-        let header = linearizable_read(&mut client, &etcd.prefix).await?;
+        let cluster = linearizable_read(&mut client, &etcd.prefix).await?;
         self.0.set(Some(client));
-        Ok(header.cluster)
+        Ok(cluster)
     }
 }
 
@@ -232,7 +252,7 @@ impl fmt::Debug for EtcdReader {
 
 async fn read_from(endpoint: &str, files: &TlsFiles, prefix: &str) -> Result<EtcdCluster, EtcdError> {
     let mut client = etcd_client(&[endpoint.to_owned()], files).await?;
-    linearizable_read(&mut client, prefix).await.map(|header| header.cluster)
+    linearizable_read(&mut client, prefix).await
 }
 
 /// Returns a transaction that writes `key` if it last changed at `revision`. A missing key has revision 0.
@@ -244,22 +264,14 @@ pub(crate) fn put_if_unchanged(key: &str, revision: i64, value: &str, options: O
         .or_else([TxnOp::get(key, None)])
 }
 
-/// The header of a linearizable read.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ReadHeader {
-    pub(crate) cluster: EtcdCluster,
-    /// The Raft term. A term has at most one leader.
-    pub(crate) term: u64,
+/// Returns the key that a probe reads. It need not exist, because etcd confirms the quorum first.
+pub(crate) fn probe_key(prefix: &str) -> String {
+    format!("{prefix}pilothouse/linearizable-read")
 }
 
-pub(crate) async fn linearizable_read(
-    client: &mut etcd_client::Client,
-    prefix: &str,
-) -> Result<ReadHeader, EtcdError> {
-    // The key need not exist, because etcd confirms the quorum first.
-    let response = client.get(format!("{prefix}pilothouse/linearizable-read"), None).await?;
-    let header = response.header().ok_or(EtcdError::NoHeader)?;
-    Ok(ReadHeader { cluster: EtcdCluster(header.cluster_id()), term: header.raft_term() })
+async fn linearizable_read(client: &mut etcd_client::Client, prefix: &str) -> Result<EtcdCluster, EtcdError> {
+    let response = client.get(probe_key(prefix), None).await?;
+    Ok(EtcdCluster(response.header().ok_or(EtcdError::NoHeader)?.cluster_id()))
 }
 
 impl Condition for EtcdQuorum {
@@ -270,7 +282,7 @@ impl Condition for EtcdQuorum {
     }
 
     async fn check(&mut self) -> CheckResult<EtcdCluster> {
-        if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::skip_if_unavailable) {
+        if let Some(why) = self.proxy.as_mut().and_then(|it| it.watch.skip_if_unavailable()) {
             return CheckResult::NotYet(why);
         }
         match self.read().await {
@@ -281,7 +293,7 @@ impl Condition for EtcdQuorum {
 
     async fn changed(&mut self) {
         match &mut self.proxy {
-            Some(proxy) => proxy.changed().await,
+            Some(proxy) => proxy.watch.changed().await,
             None => std::future::pending().await,
         }
     }

@@ -4,7 +4,8 @@
 //! A late or failed probe begins a *doubt*, which lasts until all checks pass again. The *trouble*
 //! is the longer period around one or more doubts, in which the child counts as slow. A doubt alone
 //! makes the child unready only if a *replacement*, another replica that serves better, was found.
-//! A *failure*, such as a closed port or a lost etcd, makes it unready in any case.
+//! A *failure*, such as a closed port or a lost etcd, makes it unready in any case. The one
+//! exception is etcd's only member, for which requests wait.
 
 mod checks;
 mod overload;
@@ -13,6 +14,7 @@ mod storage;
 use std::time::Duration;
 
 use base_names::Serving;
+use base_names::timings::REQUEST_TIMEOUT;
 use base_names::timings::health::{
     ELECTION, LATE_AFTER, POLL_WAIT, PROBE_INTERVAL, READ_TIMEOUT, SPARE_INTERVAL, STALL,
 };
@@ -44,8 +46,9 @@ pub(crate) enum Probe {
 /// What the driver has seen.
 #[derive(Debug, Clone)]
 pub(crate) enum Observation {
-    /// The lifecycle begins a poll. `is_busy` means that the child was runnable during the last polls.
-    Poll { is_busy: bool },
+    /// The lifecycle begins a poll. `is_busy` means that the child was runnable during the last polls, and
+    /// `etcd_is_single` that etcd has only one member.
+    Poll { is_busy: bool, etcd_is_single: bool },
     /// The open probe has ended.
     Response(HealthResponse),
     /// The answer to [`Decision::find_replica`].
@@ -69,6 +72,8 @@ pub(crate) struct Decision {
     pub(crate) ready: ProbeOutcome,
     pub(crate) alive: ProbeOutcome,
     pub(crate) fault: Option<Fault>,
+    /// Whether the child is ready only so that its requests wait for etcd's only member.
+    pub(crate) awaits_etcd: bool,
     /// Whether to restart the child, because nothing else closes its stale watches.
     pub(crate) restart: bool,
     /// The probe to send now.
@@ -81,6 +86,7 @@ pub(crate) struct Decision {
 
 /// The history of one child's probes. A new or thawed child gets a new value.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub(crate) struct ApiServerHealth {
     observed_at: Duration,
     latest: Option<SentProbe>,
@@ -96,6 +102,7 @@ pub(crate) struct ApiServerHealth {
     livez_failure: Option<String>,
     trouble: Option<Trouble>,
     is_busy: bool,
+    etcd_is_single: bool,
     /// Whether a better replica was found.
     has_replacement: bool,
     /// When to look for a better replica again.
@@ -142,8 +149,9 @@ impl ApiServerHealth {
         self.pass_time(now);
 
         let may_probe = match seen {
-            Observation::Poll { is_busy } => {
+            Observation::Poll { is_busy, etcd_is_single } => {
                 self.is_busy = is_busy;
+                self.etcd_is_single = etcd_is_single;
                 now >= self.next_probe
             }
             Observation::Response(response) => {
@@ -315,7 +323,9 @@ impl ApiServerHealth {
         let failure = self.failure(now);
         let serving = if failure.is_some() { Serving::No } else { self.serving(now) };
 
-        // A child with a failure is unready whatever the other replicas do.
+        // A child with a failure is unready whatever the other replicas do, unless its requests can wait.
+        let requests_wait = failure.is_some() && self.may_await_only_member(now);
+        let failure = if requests_wait { None } else { failure };
         let replacement = if failure.is_some() { None } else { self.needed_replacement(now) };
         if replacement.is_none() {
             self.has_replacement = false;
@@ -325,6 +335,7 @@ impl ApiServerHealth {
         let fault = self.fault(why_unready.is_none(), now);
         Decision {
             serving,
+            awaits_etcd: requests_wait && why_unready.is_none(),
             ready: why_unready.map_or(ProbeOutcome::Passed, ProbeOutcome::Failed),
             alive: self.liveness_failure(now).map_or(ProbeOutcome::Passed, ProbeOutcome::Failed),
             fault,
@@ -394,6 +405,14 @@ impl ApiServerHealth {
             }
             Checks::Pass | Checks::EtcdFails { .. } => self.livez_failure.clone(),
         }
+    }
+
+    /// Returns whether the child only lacks etcd's only member, and a request that has arrived when that
+    /// began could still succeed. Every replacement of that member's Pod looks like this.
+    fn may_await_only_member(&self, now: Duration) -> bool {
+        let Checks::EtcdFails { response, .. } = &self.checks else { return false };
+        let is_only_failure = self.livez_failure.is_none() && !checks::another_etcd_fails(response);
+        self.etcd_is_single && is_only_failure && self.doubt(now).is_some_and(|time| time < REQUEST_TIMEOUT)
     }
 
     /// Returns whether the doubt has lasted too long for an election. If reads were already slow

@@ -10,6 +10,8 @@ use crate::apiserver::etcd::read::EtcdQuorum;
 
 /// Time without a quorum after which the drain is futile. An election takes one to two seconds.
 const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for etcd's only member, whose Pod may be replaced meanwhile. kube-apiserver gives a write this long.
+const ONLY_MEMBER_TIMEOUT: Duration = Duration::from_secs(34);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the reason once the drain is futile, but not before the shutdown `delay` has passed.
@@ -21,7 +23,8 @@ pub(crate) async fn until_futile(delay: Duration, is_storage_broken: bool, etcd:
         sleep(delay).await;
         return "the API server cannot read objects from etcd".to_owned();
     }
-    no_quorum(delay, async || responds(etcd).await).await
+    let limit = if etcd.is_single_member() { ONLY_MEMBER_TIMEOUT } else { NO_QUORUM_TIMEOUT };
+    no_quorum(delay, limit, async || responds(etcd).await).await
 }
 
 /// Reads from etcd once. A denial passes, because it does not show a lost quorum, and the child's own
@@ -33,12 +36,12 @@ async fn responds(etcd: &EtcdQuorum) -> ProbeOutcome {
     }
 }
 
-/// Returns the reason once `read` has not succeeded for ten seconds.
+/// Returns the reason once `read` has not succeeded for the time `limit`.
 ///
 /// Never returns before `delay` has passed. Until then, Services may still send clients here, and
 /// they should wait for etcd instead of being refused.
-async fn no_quorum(delay: Duration, mut read: impl AsyncFnMut() -> ProbeOutcome) -> String {
-    sleep(delay.saturating_sub(NO_QUORUM_TIMEOUT)).await;
+async fn no_quorum(delay: Duration, limit: Duration, mut read: impl AsyncFnMut() -> ProbeOutcome) -> String {
+    sleep(delay.saturating_sub(limit)).await;
     loop {
         let mut why = "request timed out".to_owned();
         let responded = async {
@@ -47,8 +50,8 @@ async fn no_quorum(delay: Duration, mut read: impl AsyncFnMut() -> ProbeOutcome)
                 sleep(POLL_INTERVAL).await;
             }
         };
-        if timeout(NO_QUORUM_TIMEOUT, responded).await.is_err() {
-            return format!("etcd has had no quorum for {NO_QUORUM_TIMEOUT:?} ({why})");
+        if timeout(limit, responded).await.is_err() {
+            return format!("etcd has had no quorum for {limit:?} ({why})");
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -68,21 +71,25 @@ mod tests {
             sleep(Duration::from_secs(4)).await;
             ProbeOutcome::Passed
         };
-        timeout(Duration::from_secs(80), no_quorum(Duration::ZERO, slow)).await.unwrap_err();
+        timeout(Duration::from_secs(80), no_quorum(Duration::ZERO, NO_QUORUM_TIMEOUT, slow))
+            .await
+            .unwrap_err();
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_shutdown_delay_is_never_cut_short() {
         let (began, delay) = (Instant::now(), Duration::from_secs(30));
-        no_quorum(delay, async || ProbeOutcome::Failed("no leader".to_owned())).await;
+        no_quorum(delay, NO_QUORUM_TIMEOUT, async || ProbeOutcome::Failed("no leader".to_owned())).await;
         assert_eq!(began.elapsed(), delay);
     }
 
     #[tokio::test(start_paused = true)]
     async fn ten_seconds_without_quorum_are_enough() {
         let began = Instant::now();
-        let why =
-            no_quorum(Duration::ZERO, async || ProbeOutcome::Failed("connection refused".to_owned())).await;
+        let why = no_quorum(Duration::ZERO, NO_QUORUM_TIMEOUT, async || {
+            ProbeOutcome::Failed("connection refused".to_owned())
+        })
+        .await;
         assert_eq!(why, "etcd has had no quorum for 10s (connection refused)");
         assert!((10..13).contains(&began.elapsed().as_secs()));
     }
@@ -90,7 +97,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_read_that_hangs_is_no_quorum() {
         let began = Instant::now();
-        let why = no_quorum(Duration::ZERO, async || std::future::pending().await).await;
+        let why = no_quorum(Duration::ZERO, NO_QUORUM_TIMEOUT, async || std::future::pending().await).await;
         assert!(why.contains("request timed out"));
         assert!((10..16).contains(&began.elapsed().as_secs()));
     }
@@ -108,7 +115,7 @@ mod tests {
             }
         };
 
-        no_quorum(Duration::ZERO, flapping).await;
+        no_quorum(Duration::ZERO, NO_QUORUM_TIMEOUT, flapping).await;
         assert!(began.elapsed().as_secs() >= 40);
     }
 }

@@ -24,6 +24,7 @@ pub(crate) trait Surroundings: 'static {
     /// Returns whether another replica serves at least as well as `least`.
     async fn find_replica(&self, least: Serving) -> bool;
     fn etcd_stalls(&self) -> bool;
+    fn etcd_is_single(&self) -> bool;
     fn restart(&self, why: &str);
     /// Describes the source of most requests, if it is known.
     fn main_client(&self) -> Option<String>;
@@ -54,7 +55,9 @@ impl<S: Surroundings> Probes<S> {
     /// Polls the child for at most [`POLL_WAIT`]. Also returns the response of /readyz, if one has arrived.
     /// Must be called in a `LocalSet`.
     pub(crate) async fn poll(&self) -> (Health, Option<HealthResponse>) {
-        let mut decision = self.observe(Observation::Poll { is_busy: self.registry.signals().busy });
+        let is_busy = self.registry.signals().busy;
+        let mut decision =
+            self.observe(Observation::Poll { is_busy, etcd_is_single: self.surroundings.etcd_is_single() });
         let began = Instant::now();
         let mut readyz = None;
         // The search for another replica. It is terminated while none runs.
@@ -104,8 +107,14 @@ impl<S: Surroundings> Probes<S> {
         let decision = self.health.borrow_mut().observe(seen, self.began.elapsed());
 
         let is_frozen = decision.serving == Serving::No && decision.fault == Some(Fault::Unresponsive);
+        if decision.awaits_etcd && !self.registry.signals().awaits_etcd {
+            tracing::info!(
+                "etcd's only member does not respond; the API server stays ready, and requests wait"
+            );
+        }
         self.registry.signal(|signals| {
             signals.serving = Some(decision.serving);
+            signals.awaits_etcd = decision.awaits_etcd;
             signals.unresponsive = is_frozen;
         });
         self.registry.problem(CHECK, decision.fault.map(|it| self.problem(it)));
@@ -183,6 +192,7 @@ impl<S> Drop for Probes<S> {
     fn drop(&mut self) {
         self.registry.signal(|signals| {
             signals.serving = None;
+            signals.awaits_etcd = false;
             signals.unresponsive = false;
         });
         self.registry.problem(CHECK, None);

@@ -3,7 +3,6 @@
 use base_names::Serving;
 use base_names::timings::health::{LATE_AFTER, READ_TIMEOUT};
 use net::health::HealthClient;
-use net::proxy::ProxyWatch;
 use supervisor_runtime::Context;
 use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
 use tokio::time::Instant;
@@ -74,7 +73,11 @@ impl Surroundings for Requests {
     }
 
     fn etcd_stalls(&self) -> bool {
-        self.etcd.proxy.as_ref().is_some_and(ProxyWatch::is_stalled)
+        self.etcd.proxy.as_ref().is_some_and(|it| it.watch.is_stalled())
+    }
+
+    fn etcd_is_single(&self) -> bool {
+        self.etcd.is_single_member()
     }
 
     fn restart(&self, why: &str) {

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_fs::FileChanges;
-use etcd_api::{EtcdPages, RangeScan, etcd_client_without_timeout};
+use etcd_api::{EtcdPages, RangeScan};
 use etcd_client::{GetOptions, KvClient};
 use etcd_planner::encryption::{DecryptionKeys, KmsPlugin, NeededKey};
 use pki_certificates::{Authority, Profile, PublishedGenerations, RuntimeDirectory, sha256_hex};
@@ -270,8 +270,7 @@ impl Scan {
         let mut client = if let Some(client) = self.client.take() {
             client
         } else {
-            let client = etcd_client_without_timeout(&etcd.working_endpoints().await?, &etcd.files).await?;
-            client.kv_client()
+            etcd.client_without_timeout().await?.kv_client()
         };
         let mut boundaries = self.boundaries_after(&self.next);
         let mut value_pages = EtcdPages::new(VALUES_PER_REQUEST);

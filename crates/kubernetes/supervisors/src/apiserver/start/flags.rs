@@ -1,9 +1,9 @@
 //! Builds the inputs of kube-apiserver's command line from settings and paths. No I/O.
 
+use std::path::Path;
+
 use pki_certificates::{Authority, Profile, SharedKeySet};
-use supervisor_flags::{
-    ApiserverFlags, EtcdClientFiles, RequestHeader, ServiceAccountFiles, TlsServerFiles, flag_value,
-};
+use supervisor_flags::{ApiserverFlags, RequestHeader, ServiceAccountFiles, TlsServerFiles, flag_value};
 use supervisor_runtime::Paths;
 use supervisor_runtime::config::values::ExternalEtcd;
 
@@ -14,11 +14,10 @@ use crate::apiserver::keys::config_files::{AUTHENTICATION, ENCRYPTION};
 /// Collects the values and file paths from which `supervisor-flags` renders the command line.
 pub(crate) fn flags(
     configuration: &ApiserverConfiguration,
-    etcd_endpoints: &[String],
+    etcd_socket: &Path,
     paths: &Paths,
 ) -> ApiserverFlags {
     let serving = paths.tls_files(Profile::ApiserverServing, Authority::Cluster);
-    let etcd = paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
     let kubelet = paths.tls_files(Profile::ApiserverKubeletClient, Authority::Cluster);
     let front_proxy = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::FrontProxy);
 
@@ -29,12 +28,7 @@ pub(crate) fn flags(
     let sends_goaway = goaway_chance > 0.0 && !configuration.is_single;
 
     ApiserverFlags {
-        etcd_endpoints: etcd_endpoints.to_vec(),
-        etcd_client: EtcdClientFiles {
-            authority: etcd.authority,
-            certificate: etcd.certificate,
-            key: etcd.key,
-        },
+        etcd_socket: etcd_socket.to_owned(),
         bind_address: configuration.listen_address.ip(),
         secure_port: configuration.listen_address.port(),
         advertise_address: configuration.advertise_address,

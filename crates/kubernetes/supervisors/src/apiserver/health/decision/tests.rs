@@ -5,18 +5,22 @@ use proptest::prelude::*;
 
 use super::*;
 
-const POLL: Observation = Observation::Poll { is_busy: false };
+const POLL: Observation = Observation::Poll { is_busy: false, etcd_is_single: false };
 
 fn failing(checks: &[&str]) -> HealthResponse {
     HealthResponse::Failing(checks.iter().map(ToString::to_string).collect())
 }
 
 /// Returns the decision after a ready child has given these responses for `seconds`.
-fn after(seconds: u64, [readyz, object, livez]: &[HealthResponse; 3]) -> Decision {
+fn after(seconds: u64, responses: &[HealthResponse; 3]) -> Decision {
+    after_polls(&POLL, seconds, responses)
+}
+
+fn after_polls(poll: &Observation, seconds: u64, [readyz, object, livez]: &[HealthResponse; 3]) -> Decision {
     let mut health = ApiServerHealth::default();
-    let poll = |second| {
+    let decide = |second| {
         let now = Duration::from_secs(second);
-        let response = match health.observe(POLL, now).probe.unwrap() {
+        let response = match health.observe(poll.clone(), now).probe.unwrap() {
             _ if second < 2 => &Healthy,
             Probe::Readyz => readyz,
             Probe::Object => object,
@@ -25,7 +29,7 @@ fn after(seconds: u64, [readyz, object, livez]: &[HealthResponse; 3]) -> Decisio
         health.observe(Observation::Response(response.clone()), now)
     };
 
-    (0..2 + seconds).map(poll).collect::<Vec<_>>().pop().unwrap()
+    (0..2 + seconds).map(decide).collect::<Vec<_>>().pop().unwrap()
 }
 
 #[test]
@@ -53,6 +57,26 @@ fn only_etcd_gets_a_grace_period_and_only_own_checks_fail_liveness() {
 }
 
 #[test]
+fn requests_wait_for_the_only_etcd_member_until_they_would_time_out() {
+    let poll = Observation::Poll { is_busy: false, etcd_is_single: true };
+    for (seconds, failed, is_ready) in [
+        (7, &["etcd"][..], true),
+        (60, &["etcd"], true),
+        (61, &["etcd"], false),
+        (7, &["etcd", "etcd-override-0"], false),
+        (7, &["etcd", "shutdown"], false),
+    ] {
+        let decision = after_polls(&poll, seconds, &[failing(failed), Other(504), Healthy]);
+        assert_eq!(
+            [decision.ready.passed(), decision.awaits_etcd],
+            [is_ready; 2],
+            "{seconds} s of {failed:?}"
+        );
+        assert_eq!(decision.serving, Serving::No);
+    }
+}
+
+#[test]
 fn a_rejected_probe_is_no_hang() {
     for rejection in [Other(401), Other(403), BadCertificate("certificate expired".into())] {
         let decision = after(600, &[rejection.clone(), rejection.clone(), rejection.clone()]);
@@ -63,7 +87,8 @@ fn a_rejected_probe_is_no_hang() {
 
 fn history(responses: Vec<HealthResponse>) -> impl Strategy<Value = Vec<(Observation, u64)>> {
     let observation = prop_oneof![
-        any::<bool>().prop_map(|is_busy| Observation::Poll { is_busy }),
+        any::<[bool; 2]>()
+            .prop_map(|[is_busy, etcd_is_single]| Observation::Poll { is_busy, etcd_is_single }),
         any::<bool>().prop_map(|etcd_stalls| Observation::Waited { etcd_stalls }),
         prop::sample::select(responses).prop_map(Observation::Response),
         Just(Observation::Replica { found: false }),
