@@ -146,6 +146,11 @@ impl Forwarder {
         };
         let responses = async {
             match unless_canceled(&mut client, response).await {
+                // The API server would drop its cache and all its clients' watches. That is right only if the
+                // member stays without a leader.
+                Some(Ok(response)) if lacks_leader(&response) && self.router.awaits_leader() => {
+                    reject(client, &Status::unavailable("etcd is electing a leader".to_owned()));
+                }
                 Some(Ok(response)) => pass_back(response, client, member, false).await,
                 Some(Err(error)) => reject(client, &broken(member, &error)),
                 None => {}
@@ -165,6 +170,10 @@ fn method(head: &Parts) -> PathAndQuery {
 /// Returns whether Raft has rejected the request before it reached the log.
 fn is_dropped(response: &Response<RecvStream>) -> bool {
     Status::of(response.headers()).is_some_and(|it| it.is_dropped_proposal())
+}
+
+fn lacks_leader(response: &Response<RecvStream>) -> bool {
+    Status::of(response.headers()).is_some_and(|it| it.is_no_leader())
 }
 
 /// Returns whether the member has stated that it never began the call (RFC 9113, section 8.7). The library

@@ -48,6 +48,8 @@ pub(crate) struct Target {
     pub(crate) authority: Authority,
     pub(crate) files: TlsFiles,
     pub(crate) usage: Rc<Usage>,
+    /// Receives the time at which the member announces its stop.
+    pub(crate) stopped_at: Rc<Cell<Option<Instant>>>,
 }
 
 /// Why a connection takes no new calls.
@@ -233,6 +235,7 @@ async fn drive(target: &Target, lane: Lane, shared: &Shared) -> Result<(), Conne
         // The library wakes no task for a GOAWAY, but it has just read whatever has arrived.
         if !is_draining && matches!(requests.poll_ready(context), Poll::Ready(Err(_))) {
             is_draining = true;
+            target.stopped_at.set(Some(Instant::now()));
             target.usage.failed(target.address);
             shared.end(ConnectionError::Closing);
         }

@@ -1,10 +1,14 @@
 //! Copies one direction of a call, no faster than its receiver reads.
 
 use std::future::poll_fn;
+use std::mem::take;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use h2::{RecvStream, SendStream};
+
+/// A frame below this size is copied if it has to wait. It would keep a whole read buffer alive.
+const SMALL_FRAME_BYTES: usize = 4096;
 
 /// The side that has ended a copy early.
 #[derive(Debug)]
@@ -13,44 +17,61 @@ pub(crate) enum Broken {
     Receiver,
 }
 
+/// The data that has arrived, and that the receiver has not taken yet.
+#[derive(Default)]
+struct Backlog {
+    /// Its size, by which the sender's window is smaller.
+    bytes: usize,
+    /// Its small frames. The others wait in the receiver's stream.
+    small: Vec<u8>,
+}
+
 /// Copies all data, but not the trailers.
 ///
-/// The sender's window opens only for data that has been passed on, so a receiver that stalls costs at most
-/// one window of memory.
+/// The sender's window opens only while the receiver takes data, so a receiver that stalls costs about one
+/// window of memory.
 pub(crate) async fn copy(from: &mut RecvStream, to: &mut SendStream<Bytes>) -> Result<(), Broken> {
-    let mut backlog = Vec::new();
+    let mut backlog = Backlog::default();
     poll_fn(|context| poll_copy(context, from, to, &mut backlog)).await
 }
 
-/// `backlog` holds the data that waits for the receiver. Left in the stream, each small frame would keep a
-/// whole read buffer of its connection alive.
 fn poll_copy(
     context: &mut Context<'_>,
     from: &mut RecvStream,
     to: &mut SendStream<Bytes>,
-    backlog: &mut Vec<u8>,
+    backlog: &mut Backlog,
 ) -> Poll<Result<(), Broken>> {
     if to.poll_reset(context).is_ready() {
         return Poll::Ready(Err(Broken::Receiver));
     }
 
     loop {
-        if !backlog.is_empty() && has_room(context, to)? {
-            pass_on(std::mem::take(backlog).into(), from, to)?;
+        if backlog.bytes > 0 && has_room(context, to)? {
+            backlog.flush(to)?;
+            from.flow_control().release_capacity(take(&mut backlog.bytes)).map_err(Broken::Sender)?;
         }
 
         let Some(data) = ready!(from.poll_data(context)).transpose().map_err(Broken::Sender)? else {
-            if !backlog.is_empty() {
-                pass_on(std::mem::take(backlog).into(), from, to)?;
-            }
-            return Poll::Ready(Ok(()));
+            return Poll::Ready(backlog.flush(to));
         };
 
-        if backlog.is_empty() && has_room(context, to)? {
-            pass_on(data, from, to)?;
+        backlog.bytes += data.len();
+        if data.len() < SMALL_FRAME_BYTES && !has_room(context, to)? {
+            backlog.small.extend_from_slice(&data);
         } else {
-            backlog.extend_from_slice(&data);
+            backlog.flush(to)?;
+            to.send_data(data, false).map_err(|_| Broken::Receiver)?;
         }
+    }
+}
+
+impl Backlog {
+    /// Passes on the small frames.
+    fn flush(&mut self, to: &mut SendStream<Bytes>) -> Result<(), Broken> {
+        if self.small.is_empty() {
+            return Ok(());
+        }
+        to.send_data(take(&mut self.small).into(), false).map_err(|_| Broken::Receiver)
     }
 }
 
@@ -66,10 +87,4 @@ fn has_room(context: &mut Context<'_>, to: &mut SendStream<Bytes>) -> Result<boo
         Poll::Ready(Some(Ok(_))) => Ok(true),
         Poll::Ready(Some(Err(_)) | None) => Err(Broken::Receiver),
     }
-}
-
-fn pass_on(data: Bytes, from: &mut RecvStream, to: &mut SendStream<Bytes>) -> Result<(), Broken> {
-    let length = data.len();
-    to.send_data(data, false).map_err(|_| Broken::Receiver)?;
-    from.flow_control().release_capacity(length).map_err(Broken::Sender)
 }

@@ -126,6 +126,11 @@ impl Status {
         self.code == Self::UNKNOWN && self.message == "raft proposal dropped"
     }
 
+    /// Whether a member has turned down a watch because it knows no leader.
+    pub(crate) fn is_no_leader(&self) -> bool {
+        self.code == Self::UNAVAILABLE && self.message == "etcdserver: no leader"
+    }
+
     /// Whether etcd has ended a read because it has just learned of a new leader.
     pub(crate) fn is_leader_change(&self) -> bool {
         self.code == Self::UNAVAILABLE && self.message == "etcdserver: leader changed"

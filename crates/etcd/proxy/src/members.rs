@@ -61,6 +61,8 @@ pub(crate) struct Members {
     ids: RefCell<BTreeMap<SocketAddr, u64>>,
     /// Whether all addresses led to one member when a probe last passed.
     pub(crate) is_single: Cell<bool>,
+    /// When any member has last announced its stop.
+    pub(crate) stopped_at: Rc<Cell<Option<Instant>>>,
     pub(crate) usage: Rc<Usage>,
     /// Notifies all waiters when a probe has ended.
     pub(crate) probed: Notify,
@@ -114,6 +116,7 @@ impl<Observer: Fn(&Result<Confirmed, ProbeError>)> MemberBackends<Observer> {
             authority: endpoint.authority.clone(),
             files: self.files.clone(),
             usage: Rc::clone(&self.members.usage),
+            stopped_at: Rc::clone(&self.members.stopped_at),
         }))
     }
 }

@@ -118,4 +118,10 @@ impl ProxyHandle {
     pub fn is_single_member(&self) -> bool {
         self.forwarder.router.members.is_single.get()
     }
+
+    /// Returns whether etcd has one member, which has begun a graceful stop `within` this time.
+    pub fn has_only_member_stopped(&self, within: Duration) -> bool {
+        let stopped_at = self.forwarder.router.members.stopped_at.get();
+        self.is_single_member() && stopped_at.is_some_and(|at| at.elapsed() < within)
+    }
 }

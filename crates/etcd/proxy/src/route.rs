@@ -29,6 +29,19 @@ pub fn candidates(routing: &Routing, last_used: Option<SocketAddr>, waited: Dura
     members
 }
 
+/// Like [`candidates`], for a watch. It needs no leader, so it resumes on a follower while writes wait for an
+/// election. Afterward, hundreds of watches would compete with those writes.
+pub fn watch_candidates(
+    routing: &Routing,
+    last_used: Option<SocketAddr>,
+    waited: Duration,
+) -> Vec<SocketAddr> {
+    if routing.preference == Preference::NextLeader && routing.serving {
+        return routing.usable.clone();
+    }
+    candidates(routing, last_used, waited)
+}
+
 /// Returns whether the watches on `member` must resume on another one. The preference has been the same for
 /// `steady_for`.
 pub fn watches_leave(routing: &Routing, member: SocketAddr, steady_for: Duration) -> bool {
@@ -91,7 +104,7 @@ mod tests {
             routing in routings(), port in 0..3_u16, steady_for in 0..7_u64,
         ) {
             if watches_leave(&routing, member(port), Duration::from_secs(steady_for)) {
-                let chosen = candidates(&routing, Some(member(port)), Duration::ZERO);
+                let chosen = watch_candidates(&routing, Some(member(port)), Duration::ZERO);
                 prop_assert!(!chosen.is_empty() && !chosen.contains(&member(port)));
             }
         }

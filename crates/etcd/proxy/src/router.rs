@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use net::proxy::Routing;
+use net::proxy::{Preference, Routing};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -31,8 +31,8 @@ impl Router {
         let mut routing = self.routing.clone();
         let mut waiting = None;
         loop {
-            let candidates =
-                route::candidates(&routing.borrow_and_update(), self.last_used.get(), arrived.elapsed());
+            let choose = if lane == Lane::Watches { route::watch_candidates } else { route::candidates };
+            let candidates = choose(&routing.borrow_and_update(), self.last_used.get(), arrived.elapsed());
             let attempt = async {
                 if let Some(slot) = self.reserve_at_any(&candidates, lane, waiting.is_none()).await {
                     return Some(slot);
@@ -57,6 +57,11 @@ impl Router {
                 }
             }
         }
+    }
+
+    /// Returns whether the leader was lost a moment ago, and calls wait for the next one.
+    pub(crate) fn awaits_leader(&self) -> bool {
+        self.routing.borrow().preference == Preference::NextLeader
     }
 
     /// Only a call's first failure causes a probe. That probe causes its next attempt.

@@ -26,6 +26,8 @@ async fn serve_connection(stream: UnixStream, forwarder: Rc<Forwarder>) -> io::R
         .initial_window_size(REQUEST_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_send_buffer_size(SEND_BUFFER_BYTES)
+        // Each entry of the table would keep a buffer alive, and there is a connection for each CRD.
+        .header_table_size(0)
         // These limits are for hostile clients. An API server under load cancels many calls at once.
         .max_pending_accept_reset_streams(usize::MAX)
         .max_local_error_reset_streams(None)

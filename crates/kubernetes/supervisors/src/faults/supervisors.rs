@@ -91,8 +91,10 @@ async fn route_calls(fakes: Rc<Fakes>, server: usize, monitor: Monitor) {
             fakes.record(Event::WatchesMoved(server));
         }
 
+        if let Some(&member) = route::watch_candidates(&routing, last_used, Duration::ZERO).first() {
+            watched.get_or_insert_with(|| (member, monitor.usage.connected(member)));
+        }
         let Some(member) = chosen else { continue };
-        watched.get_or_insert_with(|| (member, monitor.usage.connected(member)));
 
         // An API server forwards the Lease renewals of four controllers.
         if Instant::now() >= next_request {

@@ -10,8 +10,9 @@ use crate::apiserver::etcd::read::EtcdQuorum;
 
 /// Time without a quorum after which the drain is futile. An election takes one to two seconds.
 const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for etcd's only member, whose Pod may be replaced meanwhile. kube-apiserver gives a write this long.
-const ONLY_MEMBER_TIMEOUT: Duration = Duration::from_secs(34);
+/// How long after its graceful stop etcd's only member counts as being replaced. With the timeout above, that
+/// makes the 34 s that kube-apiserver gives a write.
+const REPLACEMENT_TIME: Duration = Duration::from_secs(24);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the reason once the drain is futile, but not before the shutdown `delay` has passed.
@@ -23,25 +24,29 @@ pub(crate) async fn until_futile(delay: Duration, is_storage_broken: bool, etcd:
         sleep(delay).await;
         return "the API server cannot read objects from etcd".to_owned();
     }
-    let limit = if etcd.is_single_member() { ONLY_MEMBER_TIMEOUT } else { NO_QUORUM_TIMEOUT };
-    no_quorum(delay, limit, async || responds(etcd).await).await
+    no_quorum(delay, async || responds(etcd).await).await
 }
 
 /// Reads from etcd once. A denial passes, because it does not show a lost quorum, and the child's own
 /// requests may still succeed.
 async fn responds(etcd: &EtcdQuorum) -> ProbeOutcome {
+    // An upgrade or a drain can replace both Pods at once, and the last requests wait for the next member.
+    if etcd.proxy.as_ref().is_some_and(|it| it.has_only_member_stopped(REPLACEMENT_TIME)) {
+        return ProbeOutcome::Passed;
+    }
+
     match etcd.read().await {
         Err(error) if error.denial().is_some() => ProbeOutcome::Passed,
         read => read.map(drop).into(),
     }
 }
 
-/// Returns the reason once `read` has not succeeded for the time `limit`.
+/// Returns the reason once `read` has not succeeded for ten seconds.
 ///
 /// Never returns before `delay` has passed. Until then, Services may still send clients here, and
 /// they should wait for etcd instead of being refused.
-async fn no_quorum(delay: Duration, limit: Duration, mut read: impl AsyncFnMut() -> ProbeOutcome) -> String {
-    sleep(delay.saturating_sub(limit)).await;
+async fn no_quorum(delay: Duration, mut read: impl AsyncFnMut() -> ProbeOutcome) -> String {
+    sleep(delay.saturating_sub(NO_QUORUM_TIMEOUT)).await;
     loop {
         let mut why = "request timed out".to_owned();
         let responded = async {
@@ -50,8 +55,8 @@ async fn no_quorum(delay: Duration, limit: Duration, mut read: impl AsyncFnMut()
                 sleep(POLL_INTERVAL).await;
             }
         };
-        if timeout(limit, responded).await.is_err() {
-            return format!("etcd has had no quorum for {limit:?} ({why})");
+        if timeout(NO_QUORUM_TIMEOUT, responded).await.is_err() {
+            return format!("etcd has had no quorum for {NO_QUORUM_TIMEOUT:?} ({why})");
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -71,25 +76,21 @@ mod tests {
             sleep(Duration::from_secs(4)).await;
             ProbeOutcome::Passed
         };
-        timeout(Duration::from_secs(80), no_quorum(Duration::ZERO, NO_QUORUM_TIMEOUT, slow))
-            .await
-            .unwrap_err();
+        timeout(Duration::from_secs(80), no_quorum(Duration::ZERO, slow)).await.unwrap_err();
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_shutdown_delay_is_never_cut_short() {
         let (began, delay) = (Instant::now(), Duration::from_secs(30));
-        no_quorum(delay, NO_QUORUM_TIMEOUT, async || ProbeOutcome::Failed("no leader".to_owned())).await;
+        no_quorum(delay, async || ProbeOutcome::Failed("no leader".to_owned())).await;
         assert_eq!(began.elapsed(), delay);
     }
 
     #[tokio::test(start_paused = true)]
     async fn ten_seconds_without_quorum_are_enough() {
         let began = Instant::now();
-        let why = no_quorum(Duration::ZERO, NO_QUORUM_TIMEOUT, async || {
-            ProbeOutcome::Failed("connection refused".to_owned())
-        })
-        .await;
+        let why =
+            no_quorum(Duration::ZERO, async || ProbeOutcome::Failed("connection refused".to_owned())).await;
         assert_eq!(why, "etcd has had no quorum for 10s (connection refused)");
         assert!((10..13).contains(&began.elapsed().as_secs()));
     }
@@ -97,7 +98,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_read_that_hangs_is_no_quorum() {
         let began = Instant::now();
-        let why = no_quorum(Duration::ZERO, NO_QUORUM_TIMEOUT, async || std::future::pending().await).await;
+        let why = no_quorum(Duration::ZERO, async || std::future::pending().await).await;
         assert!(why.contains("request timed out"));
         assert!((10..16).contains(&began.elapsed().as_secs()));
     }
@@ -115,7 +116,7 @@ mod tests {
             }
         };
 
-        no_quorum(Duration::ZERO, NO_QUORUM_TIMEOUT, flapping).await;
+        no_quorum(Duration::ZERO, flapping).await;
         assert!(began.elapsed().as_secs() >= 40);
     }
 }
