@@ -1,19 +1,21 @@
-//! The proxy between a client and a fake member. `local::etcd::history` tests it with etcd.
+//! The proxy between a client and two fake members. `local::etcd::history` tests it with etcd.
 
 mod fake;
 
 use std::future::poll_fn;
 use std::time::Duration;
 
+use base_names::timings::health::PROBE_INTERVAL;
 use bytes::Bytes;
 use h2::Reason;
 use http::Response;
 use tokio::task::{LocalSet, spawn_local};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use self::fake::{Call, Setup, succeed};
 use crate::grpc::{self, RangeRequest, Status};
 use crate::lane::Lane;
+use crate::route::WATCHES_FOLLOW_AFTER;
 
 const TXN: &str = "/etcdserverpb.KV/Txn";
 
@@ -75,6 +77,31 @@ async fn a_stopping_member_finishes_its_writes_and_loses_its_watches() {
 
         succeed(&mut written.respond, message(2));
         assert_eq!(write.await.unwrap().unwrap(), message(2));
+    })
+    .await;
+}
+
+/// An expired certificate looks like this: open connections work, and no other one opens.
+#[tokio::test]
+async fn watches_follow_the_leader_once_a_connection_to_it_opens() {
+    run(async {
+        let mut setup = Setup::with_connections(None, 1).await;
+        let (watch, _requests) = setup.begin(grpc::WATCH);
+        let watch = spawn_local(watch);
+        let _watched = setup.next_call().await;
+
+        setup.fakes.leader.set(2);
+        while setup.probes.recv().await != Some(2) {}
+        let due = Instant::now() + WATCHES_FOLLOW_AFTER + PROBE_INTERVAL;
+        while Instant::now() < due {
+            setup.probes.recv().await;
+        }
+        assert!(!watch.is_finished(), "the watch has ended, and cannot resume");
+
+        setup.fakes.connections_left.set(usize::MAX);
+        assert_eq!(watch.await.unwrap().unwrap().headers()["grpc-status"], "14");
+        let _resumed = setup.begin(grpc::WATCH);
+        assert_eq!(setup.next_call().await.member, 2);
     })
     .await;
 }

@@ -34,26 +34,20 @@ async fn a_new_bundle_restarts_one_replica_at_a_time() {
     let mut file = std::fs::OpenOptions::new().append(true).open(bundle).unwrap();
     file.write_all(another.pem().as_bytes()).unwrap();
 
-    let readers = ["etcd", "kube-apiserver"];
     plane
-        .until("all readers of the bundle have restarted", Duration::from_secs(90), |now| {
-            for component in readers {
-                // Judge by state: a running etcd member is briefly unready during a leadership
-                // transfer, and a slow response on a busy machine is not a restart.
-                let restarts =
-                    |it: &&Instance| ![RowState::Running, RowState::Unresponsive].contains(&it.state);
-                let away = now.iter().filter(|it| it.component == component).filter(restarts).count();
-                assert!(away <= 1, "more than one {component} is down: {now:#?}");
-            }
-            now.iter()
-                .filter(|it| readers.contains(&it.component.as_str()))
-                .all(|it| it.ready && it.restarts == 1)
+        .until("all members have restarted", Duration::from_secs(90), |now| {
+            let members = || now.iter().filter(|it| it.component == "etcd");
+            // Judge by state: a running etcd member is briefly unready during a leadership
+            // transfer, and a slow response on a busy machine is not a restart.
+            let restarts = |it: &&Instance| ![RowState::Running, RowState::Unresponsive].contains(&it.state);
+            assert!(members().filter(restarts).count() <= 1, "more than one member is down: {now:#?}");
+            members().all(|it| it.ready && it.restarts == 1)
         })
         .await;
 
-    // The certificate-authority is still down.
-    let ignores_the_bundle = |it: &Instance| it.pid.is_some() && !readers.contains(&&*it.component);
-    let others: Vec<Instance> = before.into_iter().filter(ignores_the_bundle).collect();
+    // The API servers' supervisors load the bundle without a restart. The certificate-authority is still down.
+    let keeps_running = |it: &Instance| it.pid.is_some() && it.component != "etcd";
+    let others: Vec<Instance> = before.into_iter().filter(keeps_running).collect();
     plane.until_ready_without_restarts(&others, Duration::from_secs(30)).await;
     let report = run.stop().await.expect("the checks succeed");
     println!("{}", report.text());

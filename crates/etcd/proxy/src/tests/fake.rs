@@ -1,7 +1,9 @@
-//! A fake member, a proxy in front of it, and a client of that proxy.
+//! Two fake members, a proxy in front of them, and a client of that proxy.
 //!
-//! The fake answers probes itself, and hands every other call to the test.
+//! A fake answers probes itself, and hands every other call to the test.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use base_names::Component;
@@ -19,19 +21,34 @@ use tokio::task::spawn_local;
 use tokio_rustls::TlsAcceptor;
 
 use crate::grpc::{self, ResponseHeader, Status, StatusResponse};
-use crate::{Endpoint, Proxy, Settings};
+use crate::{Confirmed, Endpoint, Proxy, Settings};
 
 pub(super) struct Setup {
     client: SendRequest<Bytes>,
     calls: UnboundedReceiver<Call>,
+    pub(super) fakes: Rc<Fakes>,
+    /// The member of each probe that has passed.
+    pub(super) probes: UnboundedReceiver<u64>,
     _proxy: Proxy,
     _directory: TempDir,
 }
 
-/// A call that has reached the fake.
+/// The state of the members 1 and 2.
+pub(super) struct Fakes {
+    /// The leader's ID, which is also the term.
+    pub(super) leader: Cell<u64>,
+    /// How many more connections member 2 accepts.
+    pub(super) connections_left: Cell<usize>,
+    call_limit: Option<u32>,
+    tls: TlsAcceptor,
+    calls: UnboundedSender<Call>,
+}
+
+/// A call that has reached a fake.
 pub(super) struct Call {
     body: RecvStream,
     pub(super) respond: SendResponse<Bytes>,
+    pub(super) member: u64,
     /// The number of its connection.
     pub(super) connection: usize,
     endings: UnboundedSender<Ending>,
@@ -44,8 +61,13 @@ enum Ending {
 }
 
 impl Setup {
-    /// `call_limit` is the fake's limit for one connection.
+    /// `call_limit` is a member's limit for one connection. Member 1 leads.
     pub(super) async fn start(call_limit: Option<u32>) -> Self {
+        Self::with_connections(call_limit, usize::MAX).await
+    }
+
+    /// Like [`Self::start`], but member 2 accepts only so many connections.
+    pub(super) async fn with_connections(call_limit: Option<u32>, connections: usize) -> Self {
         net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
@@ -58,33 +80,40 @@ impl Setup {
 
         let mut tls = server_configuration(certificate.as_bytes(), key.as_bytes()).unwrap();
         tls.alpn_protocols = vec![b"h2".to_vec()];
-        let tls = TlsAcceptor::from(Arc::new(tls));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("https://{}", listener.local_addr().unwrap());
         let (sender, calls) = unbounded_channel();
-        spawn_local(async move {
-            for number in 0..usize::MAX {
-                let (stream, _) = listener.accept().await.unwrap();
-                spawn_local(serve(tls.clone(), stream, number, call_limit, sender.clone()));
-            }
+        let fakes = Rc::new(Fakes {
+            leader: Cell::new(1),
+            connections_left: Cell::new(connections),
+            call_limit,
+            tls: TlsAcceptor::from(Arc::new(tls)),
+            calls: sender,
         });
 
         let settings = Settings {
-            endpoints: vec![Endpoint::parse(&url, None).unwrap()],
+            endpoints: vec![listen(&fakes, 1).await, listen(&fakes, 2).await],
             files,
             probe_key: "probe".to_owned(),
             health_key: "health".to_owned(),
             registry: StatusRegistry::new("api", Component::KubeApiserver, "0"),
             detail: "members".to_owned(),
         };
-        let proxy = Proxy::start(UnixListener::bind(path("socket")).unwrap(), settings, |_| ());
+        let (probe_ended, mut probes) = unbounded_channel();
+        let observer = move |result: &Result<Confirmed, _>| {
+            if let Ok(confirmed) = result {
+                _ = probe_ended.send(confirmed.member);
+            }
+        };
+        let proxy = Proxy::start(UnixListener::bind(path("socket")).unwrap(), settings, observer);
+        // A member's first probe replaces the connections of earlier calls, which then close with their last call.
+        probes.recv().await;
+        probes.recv().await;
 
         let handshake = h2::client::Builder::new()
             .initial_connection_window_size(1 << 30)
             .handshake(UnixStream::connect(path("socket")).await.unwrap());
         let (client, connection) = handshake.await.unwrap();
         spawn_local(connection);
-        Self { client, calls, _proxy: proxy, _directory: directory }
+        Self { client, calls, fakes, probes, _proxy: proxy, _directory: directory }
     }
 
     pub(super) async fn next_call(&mut self) -> Call {
@@ -156,18 +185,30 @@ pub(super) fn succeed(respond: &mut SendResponse<Bytes>, message: Bytes) {
     body.send_trailers(trailers).unwrap();
 }
 
-async fn serve(
-    tls: TlsAcceptor,
-    stream: TcpStream,
-    number: usize,
-    call_limit: Option<u32>,
-    calls: UnboundedSender<Call>,
-) {
+async fn listen(fakes: &Rc<Fakes>, member: u64) -> Endpoint {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+
+    let fakes = Rc::clone(fakes);
+    spawn_local(async move {
+        for number in 0..usize::MAX {
+            let (stream, _) = listener.accept().await.unwrap();
+            if member == 2 {
+                let Some(left) = fakes.connections_left.get().checked_sub(1) else { continue };
+                fakes.connections_left.set(left);
+            }
+            spawn_local(serve(Rc::clone(&fakes), stream, member, number));
+        }
+    });
+    Endpoint::parse(&url, None).unwrap()
+}
+
+async fn serve(fakes: Rc<Fakes>, stream: TcpStream, member: u64, number: usize) {
     stream.set_nodelay(true).unwrap();
     let handshake = h2::server::Builder::new()
-        .max_concurrent_streams(call_limit.unwrap_or(u32::MAX))
+        .max_concurrent_streams(fakes.call_limit.unwrap_or(u32::MAX))
         .initial_connection_window_size(1 << 30)
-        .handshake(tls.accept(stream).await.unwrap());
+        .handshake(fakes.tls.accept(stream).await.unwrap());
     let mut connection = handshake.await.unwrap();
     let (endings, mut ending) = unbounded_channel();
 
@@ -186,15 +227,21 @@ async fn serve(
         let Some(Ok((request, mut respond))) = accepted else { return };
 
         if request.headers().contains_key("client") {
-            let call =
-                Call { body: request.into_body(), respond, connection: number, endings: endings.clone() };
-            calls.send(call).unwrap();
+            let call = Call {
+                body: request.into_body(),
+                respond,
+                member,
+                connection: number,
+                endings: endings.clone(),
+            };
+            fakes.calls.send(call).unwrap();
         } else {
             // This is also a valid response to a read.
-            let header = Some(ResponseHeader { cluster_id: 1, member_id: 1, raft_term: 1 });
+            let leader = fakes.leader.get();
+            let header = Some(ResponseHeader { cluster_id: 1, member_id: member, raft_term: leader });
             spawn_local(async move {
                 read(&mut request.into_body()).await;
-                succeed(&mut respond, grpc::encode(&StatusResponse { header, leader: 1 }));
+                succeed(&mut respond, grpc::encode(&StatusResponse { header, leader }));
             });
         }
     }
