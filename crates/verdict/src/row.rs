@@ -274,7 +274,8 @@ impl InstanceStatus {
         // Its Pod is Ready, but no request succeeds.
         let holds_requests = document.holds_requests();
         let reason = if holds_requests {
-            "it cannot read from etcd; requests wait for etcd's only member".to_owned()
+            // Short enough for the narrowest column. The headline says what is wrong with etcd.
+            "requests wait for etcd".to_owned()
         } else if document.ready || document.not_ready_reason.is_empty() {
             document.reason
         } else {

@@ -187,6 +187,16 @@ fn no_quorum() {
 }
 
 #[test]
+fn the_table_says_what_requests_wait_for() {
+    let mut cluster = Cluster::complete();
+    cluster.document(API_SERVERS[0]).signals.awaits_etcd = true;
+
+    let screen = cluster.screen();
+    let row = screen.lines().find(|line| line.starts_with(API_SERVERS[0])).unwrap();
+    assert!(row.ends_with("requests wait for etcd"), "{screen}");
+}
+
+#[test]
 fn a_dead_node() {
     let mut cluster = Cluster::complete();
     for name in [ETCD[2], API_SERVERS[1], SCHEDULERS[1]] {
