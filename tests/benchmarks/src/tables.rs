@@ -53,7 +53,7 @@ const PROXY: [Row; 14] = [
     ("proxy", "crds/supervisor-memory", "Its supervisor's memory (MiB)", 0),
 ];
 
-const ALONE: [Row; 13] = [
+const ALONE: [Row; 14] = [
     ("backup", "lag-p99", "Backup lag, 99th percentile (s)", 1),
     ("restore", "write-gap", "A restore stops writes (s)", 0),
     ("wake", "stopped", "A write wakes a stopped API server (s)", 1),
@@ -62,6 +62,7 @@ const ALONE: [Row; 13] = [
     ("fleet", "install/seconds", "One commit installs all (s)", 0),
     ("fleet", "upgrade/seconds", "One commit upgrades all (s)", 0),
     ("fleet", "upgrade/failed-writes", "Failed writes meanwhile, of all tenants", 0),
+    ("fleet", "upgrade/failed-connections", "Of those, refused or broken connections", 0),
     ("fleet", "upgrade/write-gap-longest", "Longest pause of a tenant's writes (s)", 0),
     ("fleet", "upgrade/requests", "Management API requests per second meanwhile", 0),
     ("fleet", "tenant/requests", "The same for one idle tenant", 2),

@@ -64,6 +64,8 @@ pub struct Report {
     pub failed: BTreeMap<String, u32>,
     /// Each failed write.
     pub failures: Vec<FailedWrite>,
+    /// The number of failed writes whose connection was refused or broke.
+    pub failed_connections: usize,
     /// The number of failed writes that were applied, so that only the response was lost.
     pub applied_despite_error: usize,
     /// The longest time between two successes.
@@ -135,6 +137,7 @@ impl Writer {
                         last_success = Instant::now();
                     }
                     Ok(Err(error)) => {
+                        report.failed_connections += usize::from(!matches!(error, kube::Error::Api(_)));
                         report.fail(name, started, kind(&error), base_telemetry::error_chain(&error));
                     }
                     Err(_elapsed) => {

@@ -36,6 +36,9 @@ spec:
       containers: [{name: manager, image: unused, args: [--watch-all-namespaces, --log-level=info]}]
 ";
 
+/// kubectl's list of all releases is expensive, and would take CPU time from the change that it waits for.
+const LISTING_PAUSE: Duration = Duration::from_secs(4);
+
 /// The port of a routed address that names none.
 const GATEWAY_PORT: u16 = 443;
 
@@ -286,6 +289,9 @@ impl<'a> Fleet<'a> {
             {
                 println!("  {state}");
                 printed.clone_from(state);
+            }
+            if result.is_err() {
+                tokio::time::sleep(LISTING_PAUSE).await;
             }
             result
         })
