@@ -189,11 +189,15 @@ fn no_quorum() {
 #[test]
 fn the_table_says_what_requests_wait_for() {
     let mut cluster = Cluster::complete();
+    for name in ETCD {
+        cluster.unready(name, State::Starting, "waiting for its first successful probe");
+    }
     cluster.document(API_SERVERS[0]).signals.awaits_etcd = true;
 
-    let screen = cluster.screen();
-    let row = screen.lines().find(|line| line.starts_with(API_SERVERS[0])).unwrap();
-    assert!(row.ends_with("requests wait for etcd"), "{screen}");
+    let status = cluster.status();
+    let text = crate::table::table(&status, &Verdict::of(&status, NOW), NOW);
+    let row = text.lines().find(|line| line.starts_with(API_SERVERS[0])).unwrap();
+    assert!(row.ends_with("requests wait for etcd"), "{text}");
 }
 
 #[test]
