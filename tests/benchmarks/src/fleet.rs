@@ -131,7 +131,7 @@ fn record_writes(results: &mut Results, reports: &[Report]) {
     for (quantity, value) in [
         ("writes", sent),
         ("failed-writes", failed),
-        ("failed-connections", reports.iter().map(|it| it.failed_connections).sum::<usize>() as f64),
+        ("failed-connections", reports.iter().map(Report::failed_connections).sum::<usize>() as f64),
         ("write-gap-median", gaps.median()),
         ("write-gap-longest", gaps.percentile(100.0)),
     ] {

@@ -16,7 +16,12 @@ tokio::task_local! {
 /// Runs `work` with every nested [`eventually`] polling once per second, so that polling does not
 /// distort measurements on a saturated machine.
 pub async fn with_slow_polling<T>(work: impl Future<Output = T>) -> T {
-    PAUSE.scope(SLOW_PAUSE, work).await
+    with_polling_pause(SLOW_PAUSE, work).await
+}
+
+/// Runs `work` with every nested [`eventually`] pausing for at least `pause` between two checks.
+pub(crate) async fn with_polling_pause<T>(pause: Duration, work: impl Future<Output = T>) -> T {
+    PAUSE.scope(pause, work).await
 }
 
 /// Calls `check` until it returns `Ok`, and panics with the last error on timeout.

@@ -64,8 +64,6 @@ pub struct Report {
     pub failed: BTreeMap<String, u32>,
     /// Each failed write.
     pub failures: Vec<FailedWrite>,
-    /// The number of failed writes whose connection was refused or broke.
-    pub failed_connections: usize,
     /// The number of failed writes that were applied, so that only the response was lost.
     pub applied_despite_error: usize,
     /// The longest time between two successes.
@@ -81,6 +79,8 @@ pub struct FailedWrite {
     pub in_flight: RangeInclusive<SystemTime>,
     /// The error message.
     pub message: String,
+    /// Whether its connection was refused or broke.
+    pub lost_connection: bool,
 }
 
 impl Writer {
@@ -136,14 +136,8 @@ impl Writer {
                         report.longest_gap = report.longest_gap.max(last_success.elapsed());
                         last_success = Instant::now();
                     }
-                    Ok(Err(error)) => {
-                        report.failed_connections += usize::from(!matches!(error, kube::Error::Api(_)));
-                        report.fail(name, started, kind(&error), base_telemetry::error_chain(&error));
-                    }
-                    Err(_elapsed) => {
-                        let message = "no answer within 10 s".to_owned();
-                        report.fail(name, started, message.clone(), message);
-                    }
+                    Ok(Err(error)) => report.fail(name, started, Some(&error)),
+                    Err(_elapsed) => report.fail(name, started, None),
                 }
 
                 tokio::time::sleep(pause).await;
@@ -177,8 +171,23 @@ impl Writer {
 }
 
 impl Report {
-    fn fail(&mut self, name: String, started: SystemTime, kind: String, message: String) {
-        self.failures.push(FailedWrite { name, in_flight: started..=SystemTime::now(), message });
+    /// The number of failed writes whose connection was refused or broke.
+    #[must_use]
+    pub fn failed_connections(&self) -> usize {
+        self.failures.iter().filter(|failure| failure.lost_connection).count()
+    }
+
+    /// Records a write that has failed with `error`, or has got no answer.
+    fn fail(&mut self, name: String, started: SystemTime, error: Option<&kube::Error>) {
+        let message = error.map_or("no answer within 10 s".to_owned(), |it| base_telemetry::error_chain(it));
+        let kind = match error {
+            Some(kube::Error::Api(status)) => format!("{} {}", status.code, status.reason),
+            _ => message.clone(),
+        };
+        let lost_connection = matches!(error, Some(kube::Error::HyperError(_) | kube::Error::Service(_)));
+
+        let in_flight = started..=SystemTime::now();
+        self.failures.push(FailedWrite { name, in_flight, message, lost_connection });
         *self.failed.entry(kind).or_default() += 1;
     }
 }
@@ -186,11 +195,4 @@ impl Report {
 /// The data of the ConfigMap with this name. It is unique to the name.
 fn content(name: &str) -> BTreeMap<String, String> {
     [("written".to_owned(), format!("as {name}"))].into()
-}
-
-fn kind(error: &kube::Error) -> String {
-    match error {
-        kube::Error::Api(status) => format!("{} {}", status.code, status.reason),
-        other => base_telemetry::error_chain(other),
-    }
 }

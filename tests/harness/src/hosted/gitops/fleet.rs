@@ -18,6 +18,7 @@ use super::{ArgoCd, Flux, Tool};
 use crate::hosted::gateway::start_gateway;
 use crate::hosted::{HostedApi, Tenant, chart};
 use crate::shell::Shell;
+use crate::wait::with_polling_pause;
 use crate::{
     Address, Backups, Endpoint, Minio, Registry, SETTLE_TIMEOUT, Status, binary, eventually, manual_block,
 };
@@ -146,8 +147,7 @@ impl<'a> Fleet<'a> {
 
     /// Gives all tenants the chart's small preset.
     pub fn choose_small_size(&self) {
-        let small = std::fs::read_to_string(chart().join("values-small.yaml")).unwrap();
-        self.edit("values.yaml", json!({"values": Document::parse(&small, "values-small.yaml").unwrap()}));
+        self.edit("values.yaml", json!({"size": "small"}));
     }
 
     /// Adds the bucket's credentials to the store of the External Secrets Operator, or removes them.
@@ -282,7 +282,7 @@ impl<'a> Fleet<'a> {
     pub async fn until_finished(&self, commit: &str, timeout: Duration) {
         let tenants = std::fs::read_dir(self.shell.directory().join("fleet/tenants")).unwrap().count();
         let mut printed = String::new();
-        eventually("all waves have finished", timeout, async || {
+        let finished = eventually("all waves have finished", timeout, async || {
             let result = self.tool.check_finished(self, commit, tenants).await;
             if let Err(state) = &result
                 && *state != printed
@@ -290,12 +290,9 @@ impl<'a> Fleet<'a> {
                 println!("  {state}");
                 printed.clone_from(state);
             }
-            if result.is_err() {
-                tokio::time::sleep(LISTING_PAUSE).await;
-            }
             result
-        })
-        .await;
+        });
+        with_polling_pause(LISTING_PAUSE, finished).await;
     }
 
     /// Runs kubectl in the management cluster.
