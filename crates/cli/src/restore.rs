@@ -3,10 +3,16 @@
 //!
 //! `prepare` builds and checks the data while the API serves. `switch` then fences the API servers, stores
 //! the last write, and lets a member switch the cluster record. `steps` and `rules` make the decisions.
+//! `namespace` instead adds the missing objects of one namespace to the running cluster.
 
 mod content;
+mod copy;
+mod encryption;
 mod instances;
+mod members;
+mod namespace;
 mod prepare;
+mod request;
 mod rules;
 mod steps;
 mod switch;
@@ -23,8 +29,10 @@ use supervisor_runtime::{Fence, StoredState, Switch};
 use tokio::sync::Mutex;
 
 use self::instances::{Connection, Instances, is_busy, retry};
-pub(crate) use self::prepare::{RestoreRequest, SelectedState};
-use self::prepare::{connect_backup, prepare, sync_members};
+use self::members::{connect_backup, sync_members};
+pub(crate) use self::namespace::restore_namespace;
+use self::prepare::prepare;
+pub(crate) use self::request::{RestoreRequest, SelectedState};
 use self::steps::Undo;
 use self::switch::{FENCED_FOR_MOVE, Finished, check_before_outage};
 use crate::commands::{Target, WaitOptions};
@@ -78,7 +86,8 @@ pub(crate) async fn restore(
         print(if needs_discard_data {
             "Nothing was changed. Use --discard-data --yes to restore this state without an undo."
         } else {
-            "Nothing was changed. Add --yes to restore this state."
+            "Nothing was changed. Add --yes to restore this state. The whole cluster then goes back in time, and\n\
+             its API stops briefly. To get only one namespace back, add --only-namespace."
         });
         return Ok(());
     }

@@ -1,5 +1,5 @@
-//! Installs `values-starter.yaml` with every part filled in, and brings back a namespace through a
-//! clone. Both follow their guides. The cloud and the Prometheus Operator's CRDs are fakes.
+//! Installs `values-starter.yaml` with every part filled in, reads a deleted namespace in a clone, and brings
+//! it back. All three follow their guides. The cloud and the Prometheus Operator's CRDs are fakes.
 
 use std::os::unix::fs::symlink;
 
@@ -23,7 +23,7 @@ use crate::hosted::services::BALANCER;
 const PODS: usize = 15;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_example_works_and_a_clone_brings_back_a_namespace() {
+async fn the_example_works_and_a_deleted_namespace_comes_back() {
     let nodes = TestNodes::own("example", |it| it.cloud = true).await;
     with_slow_polling(Box::pin(run(&nodes.cluster))).await;
     nodes.finish().await;
@@ -73,14 +73,17 @@ async fn run(cluster: &ManagementCluster) {
     let inventory = "kubectl get deployments,statefulsets,services,pvc,secrets,configmaps --no-headers \
                      --output=custom-columns=:metadata.name,:metadata.uid";
     let before = operator.run(inventory).await;
-    Box::pin(restore_namespace(&operator)).await;
+    Box::pin(read_a_clone(&operator)).await;
     eventually("only the original's objects remain", SETTLE_TIMEOUT, async || {
         let after = operator.run(inventory).await;
         if after == before { Ok(()) } else { Err(format!("{before}became\n{after}")) }
     })
     .await;
-    let secret = "-n shop get secret password --output=jsonpath={.data.key}{.metadata.ownerReferences}";
-    assert_eq!(operator.in_hosted(secret).await, "dmFsdWU=");
+
+    operator.run(&format!("{} --yes", manual_block("restore-namespace").trim())).await;
+    let secret =
+        "-n shop get secret password --output=jsonpath={.data.key}{.metadata.ownerReferences[0].name}";
+    assert_eq!(operator.in_hosted(secret).await, "dmFsdWU=web");
     operator.in_hosted("-n shop get deployment/web service/web namespace/later node/worker").await;
     check_address(cluster, &hosted).await;
     let verified = operator.run("pilothouse backup verify -n tenant --release demo").await;
@@ -205,9 +208,9 @@ async fn create_objects(operator: &Operator, tenant: &Tenant) {
     .await;
 }
 
-async fn restore_namespace(operator: &Operator) {
+async fn read_a_clone(operator: &Operator) {
     let values = manual_block("clone-values");
-    let [start, forward, export, create, remove] = manual_blocks("clone-commands");
+    let [start, forward, remove] = manual_blocks("clone-commands");
     operator.write("clone.yaml", &values.replace("API_HOST", "api.example.com"));
     operator.run(&start).await;
     let manifest = operator.run("helm get manifest clone").await;
@@ -221,13 +224,9 @@ async fn restore_namespace(operator: &Operator) {
         "{} &> forwarded &
          trap 'kill $! || true' EXIT
          until grep -qs Forwarding forwarded; do kill -0 $!; sleep 0.2; done
-         {export}",
+         kubectl --kubeconfig demo.kubeconfig --server https://127.0.0.1:16443 -n shop get secret password",
         forward.trim()
     );
     operator.run(&commands.replace("16443", &free_port().to_string())).await;
-    // The controllers race with this command for the objects that every namespace has.
-    let output = operator.run(&format!("{} || true", create.trim())).await;
-    let is_expected = |line: &str| line.ends_with(" created") || line.contains("(AlreadyExists)");
-    assert!(output.lines().all(is_expected), "{output}");
     operator.run(&remove).await;
 }

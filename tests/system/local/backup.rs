@@ -13,6 +13,7 @@ mod import;
 mod in_place;
 mod large_objects;
 mod lost_objects;
+mod namespace;
 mod obstacles;
 mod outages;
 mod restore;

@@ -5,4 +5,4 @@ mod changes;
 mod kubeconfigs;
 pub(super) mod operator_errors;
 mod preflight;
-mod settings;
+pub(super) mod settings;

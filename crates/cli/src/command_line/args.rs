@@ -181,11 +181,13 @@ pub(crate) enum Action {
     /// to list pods, and to get and create pods/exec.
     #[command(subcommand)]
     Backup(BackupCommand),
-    /// Take a control plane back in time, or recover it after etcd's volumes are lost
+    /// Take a control plane back in time, get one namespace back, or recover from lost volumes
     ///
     /// The command restores a copy from the control plane's backup, checks it, and shows what would
     /// change. With --yes, it then stops the API briefly, switches to the copy, and prints the command
     /// that undoes this. Services, addresses, keys and values stay as they are.
+    ///
+    /// With --only-namespace, the API keeps serving, and the command only creates missing objects.
     ///
     /// If the command is interrupted before it prints "Restored", run it again. For a Helm release, you need
     /// the `edit` role.
@@ -448,17 +450,36 @@ pub(crate) struct RestoreArguments {
     /// Timeline from `backup list`. Required if several timelines hold the state, or another installation wrote it
     #[arg(long, value_name = "ID")]
     timeline: Option<String>,
+    /// Create only the missing objects of this namespace of the hosted cluster. Needs --time or --revision
+    #[arg(
+        long,
+        value_name = "NAMESPACE",
+        value_parser = namespace_name,
+        requires = "PointInTime",
+        conflicts_with = "discard_data"
+    )]
+    pub(crate) only_namespace: Option<String>,
     /// Restore even if the current state cannot be backed up. You then cannot undo the restore
     #[arg(long)]
     discard_data: bool,
     /// Confirm that the KMS still has a key other than its current one. Can be repeated
     #[arg(long = "kms-key-id", value_name = "ID")]
     kms_key_ids: Vec<String>,
-    /// Switch to the restored data instead of only showing what would change
+    /// Restore the data instead of only showing what would change
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
     pub(crate) plane: ControlPlane,
+}
+
+/// Rejects a name that could select other keys in etcd than those of one namespace.
+fn namespace_name(text: &str) -> Result<String, String> {
+    if !base_names::is_dns_label(text) {
+        return Err(
+            "use the name of one namespace, which has lower-case letters, digits and dashes".to_owned()
+        );
+    }
+    Ok(text.to_owned())
 }
 
 impl RestoreArguments {

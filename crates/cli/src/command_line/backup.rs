@@ -48,6 +48,11 @@ pub(super) async fn restore(arguments: RestoreArguments, signals: &Signals) -> R
     // A closed stdout must not abort the restore, so write errors are ignored.
     let print = |text: &str| drop(print_line(text));
 
+    if let Some(namespace) = &arguments.only_namespace {
+        let work = Box::pin(crate::restore::restore_namespace(&target, &request, namespace, print));
+        return interruptible(signals, async { work.await.map(|()| SUCCESS) }, None).await;
+    }
+
     // Neither Ctrl-C nor a closed terminal may leave the API stopped. The restore holds this lock
     // during the switch, and a signal takes effect only when the lock is free.
     let outage = Mutex::new(());

@@ -1,20 +1,16 @@
 //! Checks the restored objects, encrypts them with the current key, and compares them with the running
 //! cluster. No I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use etcd_api::staging::Change;
-use etcd_planner::encryption::KmsPlugin;
-use etcd_planner::stored::{Expected, Inventory, KeySpace, StoredValue, check, is_encrypted_resource};
-use pki_certificates::sha256_hex;
+use etcd_planner::stored::{Inventory, StoredValue};
 use sha2::{Digest as _, Sha256};
-use supervisor_flags::EncryptionKey;
-use supervisor_runtime::config::Config;
-use supervisor_runtime::records::{ApiServerSettings, KmsSettings};
 
+use super::encryption::{Encryption, Opened, Scope};
 use super::rules::Rejection;
-use crate::stored_object::{Keyring, NONCE_BYTES};
+use crate::stored_object::NONCE_BYTES;
 
 /// Resources that the report omits. They change all the time, and would hide the differences that
 /// matter.
@@ -47,18 +43,7 @@ struct Counts {
 /// Compares the restored data with the running cluster. Call [`Self::add_current`] for all current
 /// objects, then [`Self::add_restored`] for all restored ones, and then [`Self::finish`].
 pub(super) struct Content {
-    /// The key with which the API servers write.
-    current_key: Keyring,
-    /// The current keys, and those of the restored state.
-    all_keys: Keyring,
-    /// The API servers' part of the settings record, if it has one.
-    api: Option<ApiServerSettings>,
-    /// `apiServer.encryption.resources`.
-    encrypted_resources: Vec<String>,
-    /// The KMS keys that the operator has confirmed with `--kms-key-id`.
-    confirmed_kms_keys: BTreeSet<String>,
-    /// The SHA-256 of the ID of the plugin's current key, if it is known.
-    pub(super) current_kms_key: Option<String>,
+    encryption: Encryption,
     /// Stays empty if etcd does not serve.
     running: Inventory,
     restored: Inventory,
@@ -88,28 +73,11 @@ pub(super) struct Report {
 }
 
 impl Content {
-    /// `current` and `restored` are the encryption keys of the running cluster and of the restored
-    /// state. `config` holds the values of cluster-bootstrap, which include the encrypted
-    /// resources.
-    pub(super) fn new(
-        current: &[EncryptionKey],
-        restored: &[EncryptionKey],
-        api: Option<&ApiServerSettings>,
-        config: Option<&Config>,
-        confirmed_kms_keys: &[String],
-    ) -> Self {
-        let keys = api.map_or_default(|api| KeySpace::new(&api.etcd_prefix));
-        let listed = config.into_iter().flat_map(|config| &config.api_server.encryption.resources);
-
+    pub(super) fn new(encryption: Encryption) -> Self {
         Self {
-            current_key: Keyring::new(current.first()),
-            all_keys: Keyring::new(current.iter().chain(restored)),
-            api: api.cloned(),
-            encrypted_resources: listed.map(|resource| resource.0.to_string()).collect(),
-            confirmed_kms_keys: confirmed_kms_keys.iter().cloned().collect(),
-            current_kms_key: None,
-            running: Inventory::new(keys.clone()),
-            restored: Inventory::new(keys),
+            running: Inventory::new(encryption.key_space()),
+            restored: Inventory::new(encryption.key_space()),
+            encryption,
             unmatched: BTreeMap::new(),
             report: Report::default(),
         }
@@ -121,7 +89,7 @@ impl Content {
         if let Some(value) = &object.value
             && self.running.add(&object.key, value).is_some()
         {
-            let hash = Sha256::digest(self.all_keys.decrypt(value).as_ref().unwrap_or(value));
+            let hash = Sha256::digest(self.encryption.decrypt(value).as_ref().unwrap_or(value));
             self.unmatched.insert(object.key.clone(), hash.into());
         }
     }
@@ -129,44 +97,33 @@ impl Content {
     /// Records a restored object. Ignores etcd keys that are not Kubernetes objects.
     ///
     /// If the object is encrypted with another local key than the current one, returns the write
-    /// that encrypts it again. That includes keys that the API servers still have, because a
-    /// rotation may be about to remove them.
+    /// that encrypts it again.
     pub(super) fn add_restored(&mut self, object: &Change, nonce: [u8; NONCE_BYTES]) -> Option<Change> {
         let key = &object.key;
         let value = object.value.as_ref()?;
         let resource = self.restored.add(key, value)?;
         let stored = StoredValue::parse(value);
-
-        let mut decrypted = self.current_key.decrypt(value);
-        let mut write = None;
-        if stored.needs_kms() {
-            self.report.needing_kms += 1;
-        } else if decrypted.is_none() && matches!(stored, StoredValue::Encrypted { .. }) {
-            decrypted = self.all_keys.decrypt(value);
-            match decrypted.as_ref().and_then(|plain| self.current_key.encrypt(plain, nonce)) {
-                Some(encrypted) => {
-                    write = Some(Change { key: key.clone(), value: Some(encrypted), ttl: object.ttl });
-                }
-                None => self.restored.add_unreadable(key),
-            }
-        }
+        let opened = self.encryption.open(value, nonce);
 
         self.report.objects += 1;
-        self.report.decrypted += usize::from(decrypted.is_some());
-        self.report.needing_rotation += usize::from(self.needs_rotation(&resource, &stored));
+        self.report.needing_kms += usize::from(stored.needs_kms());
+        self.report.decrypted += usize::from(opened.plain().is_some());
+        self.report.needing_rotation += usize::from(self.encryption.needs_rotation(&resource, &stored));
 
-        let plain = decrypted.as_ref().unwrap_or(value);
+        let plain = opened.plain().unwrap_or(value);
         self.record_difference(resource, key, plain);
         if self.restored.keys().path(key) == Some(KUBEADM_CONFIG.as_bytes()) {
-            self.report.kubeadm_config = Some(plain.clone());
+            self.report.kubeadm_config = Some(plain.to_vec());
         }
-        write
-    }
 
-    /// Whether an object has less protection than `apiServer.encryption` asks for.
-    fn needs_rotation(&self, resource: &str, stored: &StoredValue<'_>) -> bool {
-        let kms_encrypts = self.kms().is_some_and(|kms| kms.encrypts);
-        is_encrypted_resource(resource, &self.encrypted_resources) && stored.needs_rotation(kms_encrypts)
+        match opened {
+            Opened::Replaced { encrypted, .. } => {
+                return Some(Change { key: key.clone(), value: Some(encrypted), ttl: object.ttl });
+            }
+            Opened::Unreadable => self.restored.add_unreadable(key),
+            Opened::Unchanged | Opened::Current { .. } => {}
+        }
+        None
     }
 
     /// Reports a restored object that the running cluster lacks, or has with another content.
@@ -182,8 +139,10 @@ impl Content {
 
     /// Returns the report. Fails if the API servers could not use the restored objects.
     pub(super) fn finish(mut self) -> Result<Report, Rejection> {
-        let names = self.all_keys.names();
-        check(&self.restored, &self.expected(&names))?;
+        let encryption = &self.encryption;
+        let etcd_serves = !self.running.resources().is_empty();
+        encryption
+            .check(&self.restored, if etcd_serves { Scope::Cluster } else { Scope::ClusterInOutage })?;
 
         // Only the objects that the restored data lacks are left.
         for key in self.unmatched.keys() {
@@ -192,45 +151,16 @@ impl Content {
             }
         }
 
-        self.report.returning_kms_keys =
-            self.restored.kms_key_ids().iter().filter(|id| !self.is_current_kms_key(id)).cloned().collect();
-        self.report.undo_kms_keys = self.known_kms_keys(&self.running).take(MAX_UNDO_KMS_KEYS).collect();
+        self.report.returning_kms_keys = self
+            .restored
+            .kms_key_ids()
+            .iter()
+            .filter(|id| !encryption.is_current_kms_key(id))
+            .cloned()
+            .collect();
+        self.report.undo_kms_keys =
+            encryption.known_kms_keys(&self.running).take(MAX_UNDO_KMS_KEYS).collect();
         Ok(self.report)
-    }
-
-    fn kms(&self) -> Option<&KmsSettings> {
-        self.api.as_ref()?.kms.as_ref()
-    }
-
-    fn is_current_kms_key(&self, id: &str) -> bool {
-        self.current_kms_key == Some(sha256_hex(id.as_bytes()))
-    }
-
-    /// Returns the keys of `data` that the KMS is known to have. An object in the running cluster proves
-    /// nothing, because the API servers may not read it, or may have cached its data key.
-    fn known_kms_keys(&self, data: &Inventory) -> impl Iterator<Item = String> {
-        let is_known = |id: &&String| self.is_current_kms_key(id) || self.confirmed_kms_keys.contains(*id);
-        data.kms_key_ids().iter().filter(is_known).cloned()
-    }
-
-    /// Returns what the API servers need from the restored data. `secretbox` names the available
-    /// local keys.
-    fn expected<'a>(&'a self, secretbox: &'a [String]) -> Expected<'a> {
-        let kms = self.kms();
-        let etcd_serves = !self.running.resources().is_empty();
-        Expected {
-            is_kubernetes: true,
-            secretbox: Some(secretbox),
-            kms: kms.map_or(KmsPlugin::Absent, |kms| KmsPlugin::Named(&kms.name)),
-            kms_resources: kms.map(|kms| kms.resources.iter().cloned().collect()),
-            // `None` skips the check of the KMS keys. If etcd does not serve, the API is down
-            // already, and a retired key cannot make that worse.
-            kms_key_ids: etcd_serves.then(|| self.known_kms_keys(&self.restored).collect()),
-            // The data is this cluster's own, so another default ServiceCIDR is only a tenant's edit.
-            service_subnet: None,
-            // The etcd member checks the quota.
-            quota: None,
-        }
     }
 }
 
@@ -302,12 +232,18 @@ impl fmt::Display for Report {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
+    use pki_certificates::sha256_hex;
     use proptest::prelude::*;
-    use supervisor_runtime::config::Document;
+    use supervisor_flags::EncryptionKey;
+    use supervisor_runtime::config::{Config, Document};
+    use supervisor_runtime::records::{ApiServerSettings, KmsSettings};
 
     use super::*;
+    use crate::stored_object::Keyring;
 
     const NONCE: [u8; NONCE_BYTES] = [1; NONCE_BYTES];
 
@@ -323,7 +259,7 @@ mod tests {
 
     #[test]
     fn the_report_lists_what_differs_and_an_empty_cluster_is_rejected() {
-        let mut content = Content::new(&[], &[], None, None, &[]);
+        let mut content = Content::new(Encryption::new(&[], &[], None, None, &[]));
         for path in ["namespaces/default", "namespaces/new", "pods/a/same", "pods/a/changed", "leases/a/b"] {
             content.add_current(&object(path, b"1"));
         }
@@ -347,7 +283,7 @@ mod tests {
         assert_eq!(content.finish().unwrap().to_string(), expected.join("\n"));
 
         assert!(
-            Content::new(&[], &[], None, None, &[])
+            Content::new(Encryption::new(&[], &[], None, None, &[]))
                 .finish()
                 .unwrap_err()
                 .to_string()
@@ -362,9 +298,10 @@ mod tests {
         let secret =
             |id: &str| object("secrets/a/b", format!("k8s:enc:kms:v2:vault:\x12\x03{id}").as_bytes());
         let restore = |current: Option<&str>, confirmed: &[String]| {
-            let mut content = Content::new(&[], &[], Some(&api), None, confirmed);
-            if let Some(id) = current {
-                content.current_kms_key = Some(sha256_hex(id.as_bytes()));
+            let mut encryption = Encryption::new(&[], &[], Some(&api), None, confirmed);
+            encryption.current_kms_key = current.map(|id| sha256_hex(id.as_bytes()));
+            let mut content = Content::new(encryption);
+            if current.is_some() {
                 content.add_current(&secret("old"));
             }
             for restored in [object("namespaces/a", b"{}"), secret("old"), object("secrets/a/c", b"{}")] {
@@ -382,7 +319,7 @@ mod tests {
     #[test]
     fn a_replaced_default_service_cidr_does_not_prevent_a_restore() {
         let api = ApiServerSettings::of(&Config::new(&Document::default()).unwrap(), &[]);
-        let mut content = Content::new(&[], &[], Some(&api), None, &[]);
+        let mut content = Content::new(Encryption::new(&[], &[], Some(&api), None, &[]));
         let replaced = object("servicecidrs/kubernetes", br#"{"spec": {"cidrs": ["10.7.0.0/16"]}}"#);
         content.add_restored(&object("namespaces/default", b"{}"), NONCE);
         content.add_restored(&replaced, NONCE);
@@ -396,7 +333,7 @@ mod tests {
         ) {
             let plain = [b"k8s\0".to_vec(), message].concat();
             let stored = object("secrets/a/b", &Keyring::new([&used]).encrypt(&plain, NONCE).unwrap());
-            let mut content = Content::new(&current, &restored, None, None, &[]);
+            let mut content = Content::new(Encryption::new(&current, &restored, None, None, &[]));
 
             content.add_restored(&object("namespaces/a", b"{}"), NONCE);
             let after = content.add_restored(&stored, NONCE).unwrap_or(stored);

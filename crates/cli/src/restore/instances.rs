@@ -9,7 +9,7 @@ use base_names::Component;
 use base_names::objects::SETTINGS_RECORD_KEY;
 use base_process::Signal;
 use futures_util::FutureExt as _;
-use futures_util::future::{Fuse, LocalBoxFuture};
+use futures_util::future::{Fuse, LocalBoxFuture, try_join_all};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::AttachedProcess;
@@ -217,15 +217,28 @@ impl<'a> Instances<'a> {
     /// Kills the instances of these components, and waits until they have exited. Kubernetes or
     /// `pilothouse up` starts new ones.
     pub(super) async fn replace(&self, components: &[Component]) -> Result<()> {
+        self.stop(components, IMMEDIATELY, Signal::SIGKILL).await
+    }
+
+    /// Like [`Self::replace`], but the instances shut down gracefully.
+    pub(super) async fn restart(&self, components: &[Component]) -> Result<()> {
+        self.stop(components, None, Signal::SIGTERM).await
+    }
+
+    /// Stops Pods with `grace_period_seconds`, and local processes with `signal`.
+    async fn stop(
+        &self,
+        components: &[Component],
+        grace_period_seconds: Option<u32>,
+        signal: Signal,
+    ) -> Result<()> {
         let (paths, plan) = match self {
             Self::Local(paths, plan) => (paths, plan),
-            Self::Hosted(release) => return release.stop(components, IMMEDIATELY).await,
+            Self::Hosted(release) => return release.stop(components, grace_period_seconds).await,
         };
 
-        for instance in plan.instances.iter().filter(|instance| components.contains(&instance.component)) {
-            kill_local(paths, &instance.name).await?;
-        }
-        Ok(())
+        let instances = plan.instances.iter().filter(|instance| components.contains(&instance.component));
+        try_join_all(instances.map(|instance| stop_local(paths, &instance.name, signal))).await.map(drop)
     }
 
     /// Reads the settings record. Fails if it is missing or damaged, because the API servers could
@@ -272,8 +285,8 @@ impl<'a> Instances<'a> {
     }
 }
 
-/// Kills the supervisor of an instance on this machine, if it runs, and waits until it has exited.
-async fn kill_local(paths: &StatePaths, instance: &str) -> Result<()> {
+/// Signals the supervisor of an instance on this machine, if it runs, and waits until it has exited.
+async fn stop_local(paths: &StatePaths, instance: &str, signal: Signal) -> Result<()> {
     let failed =
         || anyhow!("cannot stop {instance}; run the command as the user who started the control plane");
 
@@ -282,7 +295,7 @@ async fn kill_local(paths: &StatePaths, instance: &str) -> Result<()> {
     let Some(process) = file.process.open().map_err(|_| failed())? else { return Ok(()) };
 
     // The kernel kills the child of a supervisor with it.
-    process.signal(Signal::SIGKILL).map_err(|_| failed())?;
+    process.signal(signal).map_err(|_| failed())?;
     process.exited().await.map_err(|_| failed())?;
     Ok(())
 }

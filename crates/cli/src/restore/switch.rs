@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use backup::service::in_place::{self as service, CurrentKeys};
 use base_names::Component;
 use base_telemetry::{error_chain, print_stderr};
 use etcd_api::in_place::Request;
@@ -11,8 +10,10 @@ use futures_util::future::join;
 use supervisor_runtime::{Fence, Switch};
 use tokio::time::Instant;
 
+use super::copy::check_keys;
 use super::instances::{Connection, Instances, retry};
-use super::prepare::{FLUSH_TIMEOUT, NO_UNDO, Prepared, sync_members};
+use super::members::sync_members;
+use super::prepare::{FLUSH_TIMEOUT, NO_UNDO, Prepared};
 use super::rules;
 use super::steps::{Next, Outcome, Step, Undo, next_step};
 use crate::commands::Target;
@@ -105,7 +106,10 @@ impl Driver<'_, '_> {
                 self.switch.previous = Some(stored);
                 self.write_fence().await?;
             }
-            Step::PrepareCommit => check_keys(self.prepared()?).await?,
+            Step::PrepareCommit => {
+                let prepared = self.prepared()?;
+                check_keys(&mut prepared.backup, &prepared.keys_id).await?;
+            }
             Step::Commit => {
                 print_stderr("Switching etcd to the restored data.");
                 let id = self.switch.id.clone();
@@ -190,18 +194,8 @@ pub(super) async fn check_before_outage(
         prepared.backup.flush(FLUSH_TIMEOUT).await?.context(NO_UNDO)?;
     }
 
-    check_keys(prepared).await?;
+    check_keys(&mut prepared.backup, &prepared.keys_id).await?;
     // The fence of an interrupted restore was removed earlier, so a fence now is that of a move.
     ensure!(instances.fence().await?.is_none(), FENCED_FOR_MOVE);
-    Ok(())
-}
-
-/// Fails if the data was prepared for other keys, versions or settings than the current ones.
-async fn check_keys(prepared: &mut Prepared) -> Result<()> {
-    let keys: CurrentKeys = prepared.backup.call(service::Request::Keys).await?;
-    ensure!(
-        keys.id == prepared.keys_id,
-        "the keys, version or settings of the API servers have changed meanwhile; run the command again"
-    );
     Ok(())
 }

@@ -2,7 +2,8 @@
 //! (`docs/design/backup.md#restore-in-place`).
 //!
 //! The supervisor first sends a [`MemberState`]. It then responds to each [`Request`], which must come in
-//! the order of their definition. Nothing is replaced before [`Request::Commit`].
+//! the order of their definition. Nothing is replaced before [`Request::Commit`]. The restore of one
+//! namespace ends with [`Request::Namespace`] instead.
 
 use std::time::Duration;
 
@@ -62,6 +63,8 @@ pub enum Request {
     ReadCurrent,
     /// Like [`Self::ReadCurrent`], for the private etcd.
     ReadRestored,
+    /// A step in the restore of one namespace.
+    Namespace(NamespaceRequest),
     /// Stop the private etcd, and sync its data.
     Finish,
     /// Replace the cluster with the restored data.
@@ -72,4 +75,39 @@ pub enum Request {
         /// and the commit fails if a member serves.
         may_serve: bool,
     },
+}
+
+/// A request for the restore of one namespace. The requests can come in any order.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum NamespaceRequest {
+    /// Respond with the next [entries](crate::Entry) after the key in the data, or with none at their end.
+    Scan {
+        /// The database to read.
+        source: Source,
+        /// The value of `--etcd-prefix`.
+        prefix: String,
+        /// `None` selects the cluster-scoped objects.
+        namespace: Option<String>,
+    },
+    /// Respond with the states of the first entries in the data.
+    LookUp {
+        /// The database to read.
+        source: Source,
+    },
+    /// Respond with the bytes that the running cluster has left of its quota, if it has one.
+    Room,
+    /// Write the entries in the data to the running cluster, unless one of their keys has changed. Respond
+    /// with the revision of the write, if there was one.
+    Write,
+}
+
+/// One of the two databases of a restore.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Source {
+    /// The private etcd.
+    Restored,
+    /// The running cluster.
+    Current,
 }

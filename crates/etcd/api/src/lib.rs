@@ -11,6 +11,7 @@ pub mod volume;
 mod client;
 mod connect;
 mod data;
+mod entries;
 mod error;
 mod objects;
 mod pages;
@@ -26,6 +27,7 @@ pub use connect::{
     etcd_client_without_timeout,
 };
 pub use data::ChangeReader;
+pub use entries::Entry;
 pub use error::{ConnectError, EtcdError, describe_error, is_certificate_rejection, is_denial};
 pub use pages::EtcdPages;
 pub use rejoin_lock::{LockAttempt, RejoinLock};

@@ -13,6 +13,7 @@ mod import;
 mod in_place;
 mod inspect;
 mod monitor;
+mod namespace;
 mod private_etcd;
 mod requests;
 mod staged;

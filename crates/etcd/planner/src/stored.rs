@@ -7,11 +7,14 @@
 mod check;
 mod inventory;
 mod keys;
+mod node_ports;
+pub mod objects;
 #[cfg(test)]
 mod tests;
 mod value;
 
 pub use check::{Expected, Objection, Objections, check};
 pub use inventory::Inventory;
-pub use keys::{KeySpace, Resource, SECRETS, is_encrypted_resource};
+pub use keys::{KeySpace, Resource, SECRETS, is_encrypted_resource, printable};
+pub use node_ports::NodePorts;
 pub use value::{StoredValue, stored_service_subnet};

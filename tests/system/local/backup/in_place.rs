@@ -18,13 +18,21 @@ use crate::local::backup::{TIMEOUT, start};
 const NAMES: &str = "--set=apiServer.certSANs={old.example,new.example}";
 
 /// A stopped `pilothouse restore --yes`. Dropping it kills the process.
-struct Interrupted(Child);
+pub(super) struct Interrupted(Child);
 
 impl Interrupted {
     /// Runs the command until it announces `step`.
     fn at(step: &str, plane: &LocalPlane, backups: &Backups, target: &str) -> Self {
+        Self::with(step, plane, backups, &[target])
+    }
+
+    /// Like [`Self::at`], with several flags.
+    pub(super) fn with(step: &str, plane: &LocalPlane, backups: &Backups, flags: &[&str]) -> Self {
         let mut command = Command::new(binary("pilothouse"));
-        command.args(["restore", target, "--yes", "--name=test", "--identity"]).arg(backups.identity_file());
+        command
+            .args(["restore", "--yes", "--name=test", "--identity"])
+            .arg(backups.identity_file())
+            .args(flags);
         command.arg("--state-dir").arg(plane.state_directory()).stderr(Stdio::piped()).stdout(Stdio::null());
         let mut running = Self(command.spawn().unwrap());
         let lines = BufReader::new(running.0.stderr.as_mut().unwrap()).lines().map(Result::unwrap);

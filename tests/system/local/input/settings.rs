@@ -32,7 +32,7 @@ pub(crate) async fn kubectl(plane: &LocalPlane, line: &str) -> String {
     eventually(line, TIMEOUT, async || try_kubectl(plane, line)).await
 }
 
-fn try_kubectl(plane: &LocalPlane, line: &str) -> Result<String, String> {
+pub(crate) fn try_kubectl(plane: &LocalPlane, line: &str) -> Result<String, String> {
     let mut command = Command::new(component("kubectl"));
     let output = command.args(line.split(' ')).env("KUBECONFIG", plane.kubeconfig()).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();

@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::DEFAULT_BUMP_REVISION;
 use super::builder::{BuildError, Builder, Input, RESERVED_BYTES, Source, next_batch};
 use super::files::{Checkpoint, Origin};
+use super::namespace::{Databases, NamespaceError};
 use super::requests::save_checkpoint;
 use super::state::Recovery;
 use super::steps::switch_record;
@@ -58,6 +59,8 @@ enum SessionError {
     Build(#[from] BuildError),
     #[error(transparent)]
     Etcd(#[from] EtcdError),
+    #[error(transparent)]
+    Namespace(#[from] NamespaceError),
     #[error("{0}; choose another time, or change etcd.version first")]
     Version(String),
     #[error(
@@ -286,6 +289,10 @@ impl Session<'_> {
                     current_objects.as_mut().ok_or(SessionError::Changed)?.send_next(channel).await?;
                 }
                 (Request::ReadRestored, _) => restored_objects.send_next(channel).await?,
+                (Request::Namespace(request), data) => {
+                    let current = current.as_ref().ok_or(SessionError::Changed)?;
+                    Box::pin(Databases { restored, current }.respond(channel, request, &data)).await?;
+                }
                 (Request::Finish, _) => return Ok(()),
                 _ => return unexpected(),
             }

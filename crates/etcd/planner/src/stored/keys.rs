@@ -104,6 +104,23 @@ impl KeySpace {
         Some(Resource { name: printable(&name), end: end_of_directory(directory) })
     }
 
+    /// Returns `None` if `key` is that of an object in `namespace`, or of a cluster-scoped object if there is
+    /// no namespace. Otherwise, returns the next key that can be one.
+    pub fn skip_to_namespace(&self, key: &[u8], namespace: Option<&str>) -> Option<Vec<u8>> {
+        let Some(Resource { end, .. }) = self.resource(key) else { return Some([key, &[0]].concat()) };
+
+        // The end differs from the resource's directory only in its last byte.
+        let (directory, rest) = key.split_at(end.len());
+        let is_namespaced = rest.contains(&b'/');
+        let Some(namespace) = namespace else { return is_namespaced.then_some(end) };
+
+        let first = [directory, namespace.as_bytes(), b"/"].concat();
+        if key.starts_with(&first) {
+            return None;
+        }
+        Some(if is_namespaced && key < first.as_slice() { first } else { end })
+    }
+
     /// Returns the key prefixes under which an entry of `apiServer.encryption.resources` may be stored.
     /// Each ends with a slash.
     pub fn directories(&self, listed: &str) -> Vec<String> {
@@ -164,6 +181,6 @@ fn end_of_directory(directory: &[u8]) -> Vec<u8> {
 }
 
 /// Escapes and shortens a name for a message.
-pub(super) fn printable(name: &[u8]) -> String {
+pub fn printable(name: &[u8]) -> String {
     name.escape_ascii().take(MAX_NAME_LENGTH).map(char::from).collect()
 }

@@ -34,8 +34,25 @@ pub enum StoredValue<'a> {
 /// `runtime.Unknown` of k8s.io/apimachinery.
 #[derive(Message)]
 struct Envelope {
+    /// An encoded [`TypeMeta`], which no reader needs.
+    #[prost(bytes = "vec", tag = "1")]
+    type_meta: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     raw: Vec<u8>,
+}
+
+#[derive(Message)]
+struct TypeMeta {
+    #[prost(string, tag = "1")]
+    api_version: String,
+    #[prost(string, tag = "2")]
+    kind: String,
+}
+
+/// Returns the value in which kube-apiserver would store `object`.
+pub(super) fn encode_protobuf(api_version: &str, kind: &str, object: &impl Message) -> Vec<u8> {
+    let type_meta = TypeMeta { api_version: api_version.to_owned(), kind: kind.to_owned() }.encode_to_vec();
+    [PROTOBUF, &Envelope { type_meta, raw: object.encode_to_vec() }.encode_to_vec()].concat()
 }
 
 impl<'a> StoredValue<'a> {
