@@ -144,9 +144,9 @@ etcd.supervisorImage:
   change: safe
   schema: {like: etcd.image}
 etcd.storage.size:
-  change: fixed
+  change: conditional
   schema: {is: size}
-etcd.storage.className: {change: fixed}
+etcd.storage.className: {change: conditional}
 etcd.quota:
   change: conditional
   schema: {is: size}

@@ -9,7 +9,7 @@
 kubernetesVersion: 1.37.2
 etcd:
   version: 3.7.5
-  ## Choose fast disks: a later change takes manual steps. Empty means the default StorageClass.
+  ## Choose fast disks, in a class that can expand. Empty means the default StorageClass.
   storage: {className: "", size: 10Gi}
 
 network:

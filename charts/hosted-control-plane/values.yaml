@@ -114,7 +114,7 @@ pods:
   excludeFromServiceMesh: true
   # -- Node selector for the Pods. The chart also requires Linux, and an architecture of the released
   # images unless you set `kubernetes.io/arch` here. To move a single etcd member away from the node or
-  # zone of its volume, follow docs/capacity.md#replace-etcds-volumes.
+  # zone of its volume, follow docs/capacity.md#move-the-only-member.
   nodeSelector: {}
   # -- Affinity rules for the Pods, in the format of a Pod spec.
   affinity: {}
@@ -205,10 +205,11 @@ etcd:
   supervisorImage: {repository: "", tag: "", digest: ""}
   storage:
     # -- Size of each member's volume.
-    # Cannot be changed later. To enlarge the volumes, follow docs/capacity.md#replace-etcds-volumes.
+    # Changing it: Volumes grow, and never shrink. A class without expansion needs consent. See
+    # docs/capacity.md#change-etcds-volumes.
     size: 10Gi
     # -- Storage class of the volumes. Defaults to the management cluster's default class.
-    # Cannot be changed later. To replace the volumes, follow docs/capacity.md#replace-etcds-volumes.
+    # Changing it: Needs consent and three members. See docs/capacity.md#change-etcds-volumes.
     className: ""
   # -- Database size at which etcd rejects writes. At most 80% of `etcd.storage.size`, and at least
   # 400Mi less than that size. Stay below 40% of the volume to leave space for defragmenting a full

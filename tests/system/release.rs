@@ -9,10 +9,12 @@ mod changes;
 mod cloud;
 mod dead_node;
 mod etcd;
+mod grow;
 mod hibernation;
-mod installations;
+pub(crate) mod installations;
 mod joining;
 mod keys;
+mod namespace;
 mod pause;
 mod queue;
 mod tools;
@@ -54,6 +56,7 @@ fn step(name: &str) -> Step {
         "scale_etcd" => Step::Default(|plane| Box::pin(etcd::scale(plane))),
         "rotate_keys" => Step::Default(|plane| Box::pin(keys::rotate(plane))),
         SLOW_DISK => Step::Default(|plane| Box::pin(etcd::slow_down_the_leader(plane))),
+        "grow" => Step::Own(|cluster| Box::pin(grow::from_small_to_default(cluster))),
         "hibernate" => Step::Own(|cluster| Box::pin(hibernation::sleep_and_wake(cluster))),
         "autoscaler" => Step::Own(|cluster| Box::pin(autoscaler::scale_and_pause(cluster))),
         "manifests" => Step::Own(|cluster| Box::pin(tools::manifests(cluster))),
@@ -65,6 +68,7 @@ fn step(name: &str) -> Step {
         "harmful_change" => Step::Workers(|workers, _| Box::pin(changes::reject(workers))),
         "backup" => Step::Workers(|workers, backups| Box::pin(backup::store_each_write(workers, backups))),
         "restore" => Step::Workers(|workers, backups| Box::pin(backup::restore_and_undo(workers, backups))),
+        "namespace" => Step::Workers(|workers, backups| Box::pin(namespace::restore(workers, backups))),
         "pause" => Step::Workers(|workers, backups| Box::pin(pause::pause_and_resume(workers, backups))),
         "dead_node" => Step::Workers(|workers, _| Box::pin(dead_node::kill_and_replace(workers))),
         _ => panic!("there is no step {name}"),

@@ -1,17 +1,20 @@
-//! The one-shot subcommand of cluster-bootstrap.
+//! The one-shot subcommands of cluster-bootstrap.
 
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use base_names::Component;
+use base_telemetry::{LogFormat, Logging};
 use clap::Subcommand;
+use etcd_storage::{Request, Storage};
 use net::health::HealthClient;
 use net::management_api::ManagementAccess;
 use supervisor_runtime::config::Period;
 use supervisor_runtime::{ExtraCommand, FatalError};
 use verdict::Change;
 
+const CREDENTIALS: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
@@ -33,7 +36,30 @@ pub(crate) enum Command {
         #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = component, requires = "revision")]
         components: Vec<Component>,
         /// Directory with the Pod's token, ca.crt and namespace
-        #[arg(long, value_name = "DIR", default_value = "/var/run/secrets/kubernetes.io/serviceaccount")]
+        #[arg(long, value_name = "DIR", default_value = CREDENTIALS)]
+        credentials: PathBuf,
+    },
+    /// Give etcd's StatefulSet in this Pod's namespace another claim template, and keep its Pods running
+    ReplaceClaimTemplate {
+        /// Name of the StatefulSet
+        stateful_set: String,
+        /// Size of each volume, such as 10Gi
+        #[arg(long, value_name = "SIZE")]
+        size: String,
+        /// Storage class [default: the management cluster's default class]
+        #[arg(long, value_name = "NAME")]
+        class: Option<String>,
+        /// Entry of acceptedChanges that allows new volumes
+        #[arg(long, value_name = "ENTRY")]
+        consent_entry: String,
+        /// The values have that entry
+        #[arg(long)]
+        has_consent: bool,
+        /// ConfigMap with the whole new StatefulSet [default: change only the claim template]
+        #[arg(long, value_name = "NAME")]
+        manifest: Option<String>,
+        /// Directory with the Pod's token, ca.crt and namespace
+        #[arg(long, value_name = "DIR", default_value = CREDENTIALS)]
         credentials: PathBuf,
     },
 }
@@ -44,18 +70,41 @@ fn component(name: &str) -> Result<Component, &'static str> {
 
 impl ExtraCommand for Command {
     async fn execute(self) -> Result<u8, FatalError> {
-        let Self::CheckRelease { release, timeout, until_complete, revision, components, credentials } = self;
-        let api = ManagementAccess { url: None, credentials }.connect()?;
-        let health = HealthClient::new(REQUEST_TIMEOUT)?;
+        match self {
+            Self::CheckRelease { release, timeout, until_complete, revision, components, credentials } => {
+                let api = ManagementAccess { url: None, credentials }.connect()?;
+                let health = HealthClient::new(REQUEST_TIMEOUT)?;
+                let result = if until_complete {
+                    let change = revision.map_or_default(|revision| Change { revision, components });
+                    verdict::wait_for_change(&api, &health, &release, &change, timeout.0).await
+                } else {
+                    verdict::check_release(&api, &health, &release, timeout.0).await
+                };
 
-        let result = if until_complete {
-            let change = revision.map_or_default(|revision| Change { revision, components });
-            verdict::wait_for_change(&api, &health, &release, &change, timeout.0).await
-        } else {
-            verdict::check_release(&api, &health, &release, timeout.0).await
-        };
-
-        std::io::stdout().write_all(result.output.as_bytes())?;
-        Ok(u8::from(!result.passed))
+                std::io::stdout().write_all(result.output.as_bytes())?;
+                Ok(u8::from(!result.passed))
+            }
+            Self::ReplaceClaimTemplate {
+                stateful_set,
+                size,
+                class,
+                consent_entry,
+                has_consent,
+                manifest,
+                credentials,
+            } => {
+                Logging { format: LogFormat::Text, level: "info".to_owned() }.install()?;
+                let api = ManagementAccess { url: None, credentials }.connect()?;
+                let request = Request {
+                    stateful_set,
+                    storage: Storage { size, class },
+                    consent_entry,
+                    has_consent,
+                    manifest,
+                };
+                Box::pin(etcd_storage::replace_template(&api, &request)).await?;
+                Ok(0)
+            }
+        }
     }
 }

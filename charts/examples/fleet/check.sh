@@ -53,7 +53,7 @@ check_repeated_keys() {
 
     # Unlike Helm, yamllint takes no tab for a space.
     mkdir "$work/files"
-    list_files \( -path ./values.yaml -o -path './tenants/*' \) | while IFS= read -r file; do
+    list_files \( -path ./values.yaml -o -path './tenants/*' -o -path './sizes/*' \) | while IFS= read -r file; do
         mkdir -p "$work/files/${file%/*}"
         LC_ALL=C tr '\t' ' ' < "$folder/$file" > "$work/files/$file"
     done

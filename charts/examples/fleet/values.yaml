@@ -27,6 +27,10 @@ domain: TENANT_DOMAIN
 # {acme.example.org: acme, "s3://old-backups/production": acme}.
 owners: {}
 
+# The size of each tenant whose file names none: small, default, medium or large. Each is a file in sizes/,
+# whose values override those below.
+size: default
+
 # Values of the chart hosted-control-plane. Copy OIDC, monitoring and the priority class from its
 # values-starter.yaml. {{ .Release.Name }} stands for the tenant's name, and {{ .Release.Namespace }} for
 # its namespace.

@@ -12,7 +12,7 @@ kind: Role
 metadata:
   {{- include "pilothouse.metadata" $component | nindent 2 }}
 rules:
-  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims, pods], verbs: [list]}
   - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [list]}
 {{- /* A namespace that denies all other egress would keep the Job from reading the status. */}}
 {{- if and .Values.networkPolicies.enabled .Values.networkPolicies.egress.enabled }}
@@ -54,40 +54,12 @@ spec:
 {{- end }}
 
 {{- /* The Pod template of that Job. Argument: context. */}}
-{{- define "pilothouse.waitPod" -}}
-{{- $release := include "pilothouse.release" . }}
-{{- /* The network policies let the component "test" read the status of each Pod. */}}
-{{- $labels := include "pilothouse.podLabels" (dict "root" $ "name" "test") | fromYaml }}
-{{- $labels = merge $labels (.Values.pods.labels | default dict) (.Values.commonLabels | default dict) }}
-{{- /* The Job would never finish with a sidecar that keeps running. */}}
-{{- $podValues := set (deepCopy .Values.pods) "excludeFromServiceMesh" true -}}
-metadata:
-  {{- include "pilothouse.withPodValues" (dict "metadata" (dict "labels" $labels) "pod" $podValues) | nindent 2 }}
-spec:
-  restartPolicy: Never
-  serviceAccountName: {{ $release }}-wait
-  automountServiceAccountToken: false
-  enableServiceLinks: false
-  {{- include "pilothouse.commonPodSpec" (dict
-        "root" $ "pod" .Values.pods "uid" 10008 "volumeGroup" true "tolerations" list) | nindent 2 }}
-  containers:
-    - name: wait
-      {{- $image := dict "root" $ "image" .Values.clusterBootstrap.image "name" "cluster-bootstrap" }}
-      image: {{ include "pilothouse.pilothouseImage" $image | quote }}
-      imagePullPolicy: {{ .Values.images.pullPolicy }}
-      command: [/cluster-bootstrap]
-      args:
-        - check-release
-        - {{ $release | quote }}
-        - --until-complete
-        - --revision={{ include "pilothouse.revision" . }}
-        - --components={{ include "pilothouse.enabledComponents" . | fromYamlArray | join "," }}
-        - --timeout={{ include "pilothouse.seconds" .Values.waitJob.timeout }}s
-      resources:
-        {{- include "pilothouse.resources" .Values.test.resources | nindent 8 }}
-      {{- include "pilothouse.containerSecurity" "" | nindent 6 }}
-      volumeMounts:
-        - {name: management, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
-  volumes:
-    {{- include "pilothouse.managementVolume" . | nindent 4 }}
+{{- define "pilothouse.waitPod" }}
+  {{- $arguments := list
+        "check-release" (include "pilothouse.release" .) "--until-complete"
+        (print "--revision=" (include "pilothouse.revision" .))
+        (print "--components=" (include "pilothouse.enabledComponents" . | fromYamlArray | join ","))
+        (printf "--timeout=%ss" (include "pilothouse.seconds" .Values.waitJob.timeout)) }}
+  {{- /* The network policies let the component "test" read the status of each Pod. */}}
+  {{- include "pilothouse.commandPod" (dict "root" . "name" "wait" "label" "test" "args" $arguments) }}
 {{- end }}

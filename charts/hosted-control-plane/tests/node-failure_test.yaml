@@ -29,13 +29,13 @@ tests:
     template: etcd/rbac.yaml
     documentSelector: {path: kind, value: Role}
     asserts:
-      - equal: {path: 'rules[?(@.resources[0] == "persistentvolumeclaims")].verbs', value: [get]}
+      - equal: {path: 'rules[?(@.resources[0] == "persistentvolumeclaims")].verbs', value: [get, patch]}
   - it: allows the deletion of claims if lost volumes are replaced
     template: etcd/rbac.yaml
     documentSelector: {path: kind, value: Role}
     set: {etcd.lostVolumeTimeout: 5m}
     asserts:
-      - equal: {path: 'rules[?(@.resources[0] == "persistentvolumeclaims")].verbs', value: [get, delete]}
+      - equal: {path: 'rules[?(@.resources[0] == "persistentvolumeclaims")].verbs', value: [get, patch, delete]}
   - it: gives kubelets time to leave a dead API server
     template: controller-manager/deployment.yaml
     set: {apiServer.replicas: 2}

@@ -15,7 +15,10 @@ mod pod;
 mod service;
 
 pub use access::{ManagementAccess, ManagementApi};
-pub use delete::{delete_claim, delete_pod, is_claim_terminating};
+pub use delete::{
+    check_deletion, delete_claim, delete_pod, delete_unchanged, delete_without_dependents,
+    is_claim_terminating,
+};
 pub use error::ManagementError;
 pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};

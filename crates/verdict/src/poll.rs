@@ -59,6 +59,10 @@ async fn observe(
     let selector = labels::selector(&ReleaseObjects::of(release), &Component::ALL);
     let deployments = list(api, &selector).await?;
     let stateful_sets = list(api, &selector).await?;
+    let mut observation = Observation { deployments, stateful_sets, ..Observation::default() };
+    if observation.needs_claims() {
+        observation.claims = list(api, &selector).await?;
+    }
     // The Pods come last. Ready Pods from before a rollout would hide that it has begun.
     let pods: Vec<Pod> = list(api, &selector).await?;
 
@@ -68,7 +72,7 @@ async fn observe(
     // `evictions` and `pause_record` stay empty, because a GitOps tool rolls back a change whose
     // test fails. Old Events would fail the very change that ends the evictions, and an incomplete
     // backup would roll back a pause.
-    Ok(Observation { pods, deployments, stateful_sets, answers, ..Observation::default() })
+    Ok(Observation { pods, answers, ..observation })
 }
 
 /// Returns the Pod's name with its answer, if its supervisor runs.

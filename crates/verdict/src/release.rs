@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 use base_names::objects::PAUSE_RECORD_KEY;
 use base_names::{Component, labels};
 use base_status::{Problem, Reason};
+use etcd_storage::Template;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::{ConfigMap, Event, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod};
 use net::management_api::PodExt as _;
 use time::OffsetDateTime;
 
@@ -33,6 +34,8 @@ pub struct Observation {
     pub deployments: Vec<Deployment>,
     /// The StatefulSets.
     pub stateful_sets: Vec<StatefulSet>,
+    /// The volume claims. See [`Self::needs_claims`].
+    pub claims: Vec<PersistentVolumeClaim>,
     /// The results of the status requests, by Pod name.
     pub answers: BTreeMap<String, Answer>,
     /// The Events with the reason `Evicted` in the namespace. See [`Self::needs_evictions`].
@@ -56,6 +59,9 @@ impl Observation {
             problems.extend(self.incomplete_backup());
         } else {
             problems.extend(self.repeated_evictions(&installation, now));
+            for template in self.stateful_sets.iter().filter_map(Template::of) {
+                problems.extend(template.problems(&self.claims, now.unix_timestamp()));
+            }
         }
 
         ControlPlaneStatus {
@@ -76,6 +82,11 @@ impl Observation {
     /// them. Only a new etcd Pod needs Events, because a StatefulSet deletes its evicted Pods.
     pub fn needs_evictions(&self, now: OffsetDateTime) -> bool {
         self.pods_of(Component::Etcd).any(|pod| evictions::is_new(pod, now))
+    }
+
+    /// Returns whether [`Self::claims`] can change the status, so that the caller has to list them.
+    pub fn needs_claims(&self) -> bool {
+        self.stateful_sets.iter().any(|set| Template::of(set).is_some())
     }
 
     /// Returns whether a pause has stopped etcd-backup, so that [`Self::pause_record`] is final.

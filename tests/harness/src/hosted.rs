@@ -4,6 +4,7 @@
 //! The kubelets, containerd, kube-proxy, the CNI plugins and Helm are real.
 
 pub mod cluster_api;
+pub mod csi;
 pub mod gateway;
 pub mod gitops;
 pub mod node_failure;

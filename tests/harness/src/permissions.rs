@@ -108,9 +108,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
     if matches!(component, Component::Etcd | Component::CertificateAuthority) {
         permissions.push(Permission::new("", "pods", members.clone(), &["delete"]));
         let claims = members.iter().map(|member| format!("data-{member}")).collect();
-        let verbs: &[&str] =
-            if component == Component::Etcd { &["get", "delete"] } else { &["get", "delete", "patch"] };
-        permissions.push(Permission::new("", "persistentvolumeclaims", claims, verbs));
+        permissions.push(Permission::new("", "persistentvolumeclaims", claims, &["get", "delete", "patch"]));
     }
     if component == Component::Etcd {
         permissions.extend([

@@ -4,9 +4,11 @@
 
 mod changes;
 mod endpoint_policy;
+mod fake_kubelet;
 mod first_install;
 mod quotas;
 mod rules;
+mod storage;
 mod undo;
 
 use std::fs::File;
@@ -18,6 +20,7 @@ use std::time::Duration;
 use base_status::Reason;
 use test_harness::chart::{ChartCopies, Rendered, containers, strings};
 use test_harness::{Health, LocalPlane, SMALLEST, component, eventually};
+use tokio::task::JoinSet;
 
 /// A user that has only the `admin` role in the namespace.
 const TENANT: &str = "tenant";
@@ -28,13 +31,14 @@ const HELM_3: &str = "PILOTHOUSE_HELM_3";
 
 /// A management cluster with one tenant namespace.
 struct Management {
+    _kubelet: JoinSet<()>,
     plane: LocalPlane,
 }
 
 impl Management {
     async fn ready() -> Self {
         let plane = LocalPlane::ready(&SMALLEST).await;
-        let management = Self { plane };
+        let management = Self { _kubelet: fake_kubelet::start(&plane).await, plane };
         management.kubectl("create namespace tenants");
         management.kubectl("label namespace tenants pod-security.kubernetes.io/enforce=restricted");
         management.kubectl("create rolebinding tenant --clusterrole=admin --user=tenant --namespace=tenants");

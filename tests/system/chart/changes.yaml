@@ -91,12 +91,6 @@ recorded:
       oneSide: &objects The value changes objects in the management cluster.
     - {set: {platformAssignedIDs: true}, by: [chart], says: another user ID, oneSide: *objects}
     - {set: {etcd.replicas: 1}, by: [chart], says: "not ready: recorded-etcd-0", oneSide: *objects}
-    - {set: {etcd.storage: {size: 20Gi, className: fast}}, by: [chart], says: from 10Gi to 20Gi, oneSide: *objects}
-    - set: {etcd.storage.size: 32Gi, etcd.quota: 9Gi}
-      by: [chart]
-      says: "docs/capacity.md#replace-etcds-volumes"
-      oneSide: *objects
-      leaves: {etcd.quota: 4096Mi}
     - {set: {paused: true, etcd.replicas: 5}, by: [chart], says: its members, oneSide: *objects, leaves: {paused: true}}
 
 running:
@@ -229,18 +223,6 @@ paused:
     - {set: {paused: false, etcd.replicas: 1}, by: [chart], says: its members, oneSide: *paused, leaves: {paused: false}}
     - {set: {etcd.version: 3.6.16, etcd.image.digest: *other-digest}, by: [chart], says: convert, oneSide: *paused}
     - {set: {etcd.version: 3.6.16, etcd.image: {tag: own}}, by: [chart], says: convert, oneSide: *paused}
-
-claims:
-  values: {keepStateOnUninstall: true}
-  ready: [etcd]
-  kubectl: [delete statefulset claims-etcd --cascade=foreground]
-  cases:
-    - {set: {etcd.storage.size: 20Gi}, by: [chart], says: has only 10Gi, oneSide: *objects}
-    - set: {etcd.storage.size: 32Gi, etcd.quota: 9Gi}
-      by: [chart]
-      says: "docs/capacity.md#replace-etcds-volumes"
-      oneSide: *objects
-      leaves: {etcd.quota: 4096Mi}
 
 deleting:
   values: {keepStateOnUninstall: true, etcd.replicas: 1}

@@ -237,12 +237,15 @@ fn roles_grant_exactly_the_permissions_that_the_binaries_use() -> Result<()> {
         assert_eq!(permissions(&rendered, component)?, sorted(expected), "{component}");
     }
     let test = serde_json::json!([
-        {"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]},
+        {"apiGroups": [""], "resources": ["persistentvolumeclaims", "pods"], "verbs": ["list"]},
         {"apiGroups": ["apps"], "resources": ["deployments", "statefulsets"], "verbs": ["list"]},
     ]);
     assert_eq!(rendered.object("Role", "demo-test")?["rules"], test);
     assert_eq!(rendered.object("Role", "demo-wait")?["rules"], test);
-    assert_eq!(rendered.kind("Role").count(), Component::ALL.len() + 2);
+    let storage_rules =
+        rendered.object("Role", "demo-etcd-storage")?["rules"].as_array().into_iter().flatten();
+    assert_eq!(storage_rules.map(|rule| rule["resourceNames"].is_array()).collect::<Vec<_>>(), [true; 4]);
+    assert_eq!(rendered.kind("Role").count(), Component::ALL.len() + 3);
     assert_eq!(rendered.kind("ClusterRole").count() + rendered.kind("ClusterRoleBinding").count(), 0);
     Ok(())
 }
@@ -265,7 +268,11 @@ fn example_chart_grants_matching_permissions() -> Result<()> {
 
     for component in [Component::Etcd, Component::KubeApiserver, Component::ClusterBootstrap] {
         let (granted, allowed) = (without_names(&example, component)?, without_names(&chart, component)?);
-        assert!(granted.is_subset(&allowed), "{component}: {granted:?}");
+        for (group, resource, verbs) in &granted {
+            let mut rules = allowed.iter().filter(|rule| (&rule.0, &rule.1) == (group, resource));
+            let is_allowed = rules.any(|rule| verbs.iter().all(|verb| rule.2.contains(verb)));
+            assert!(is_allowed, "{component}: {verbs:?} for {resource}");
+        }
     }
 
     let authority = Component::CertificateAuthority;

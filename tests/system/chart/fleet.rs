@@ -1,6 +1,7 @@
 //! The example for many control planes rejects mistakes in its files, and merges values as Helm does.
 
 mod secrets;
+mod sizes;
 mod waves;
 
 use std::os::unix::fs::symlink;

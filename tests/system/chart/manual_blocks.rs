@@ -12,7 +12,7 @@ use test_harness::{component, free_port, manual_block, manual_blocks, repository
 
 const SHELLS: [&str; 2] = ["bash", "sh"];
 /// The files that the blocks write, or that a reader may have under a similar name.
-const EARLIER_FILES: [&str; 12] = [
+const EARLIER_FILES: [&str; 11] = [
     "authority.tar.gz",
     "backup-values.yaml",
     "backup.db",
@@ -23,7 +23,6 @@ const EARLIER_FILES: [&str; 12] = [
     "keys.yaml",
     "last-revision.yaml",
     "settings.yaml",
-    "shop.json",
     "user.kubeconfig",
 ];
 const EARLIER: &str = "earlier\n";
@@ -121,15 +120,12 @@ fn support_file(name: &str) -> PathBuf {
 
 /// Returns the blocks that overwrite or delete, each with a part of its last call.
 fn dangerous_blocks() -> Vec<(String, &'static str)> {
-    let [start_clone, _, export, _, remove_clone] = manual_blocks("clone-commands");
+    let [start_clone, _, remove_clone] = manual_blocks("clone-commands");
     let [_, _, user_kubeconfig, _] = manual_blocks("oidc-commands");
-    let [_, _, replace_volume, _, _] = manual_blocks("grow-steps");
     vec![
         (start_clone, "pilothouse wait"),
-        (export, "-n shop get"),
         (remove_clone, "delete secret"),
         (user_kubeconfig, "use-context"),
-        (replace_volume, "get pvc"),
         (manual_block("access-emergency"), "webhookconfigurations"),
         (manual_block("access-short-lived-kubeconfig"), "pilothouse kubeconfig"),
         (manual_block("connect"), "helm test"),
@@ -143,6 +139,7 @@ fn dangerous_blocks() -> Vec<(String, &'static str)> {
         (manual_block("move-abort"), "delete pvc"),
         (manual_block("move-fence"), "-f last-revision.yaml"),
         (manual_block("move-finish"), "delete pvc"),
+        (manual_block("move-member"), "pilothouse wait"),
         (manual_block("platform-move-members"), "condition=Ready"),
         (manual_block("remove-old-state"), "delete pvc"),
         (manual_block("trial-values"), "get values"),
@@ -209,7 +206,7 @@ fn a_block_with_a_bad_input_changes_nothing() {
     let restore = manual_block("manual-restore-install");
     let local_restore = manual_block("local-restore");
     let fence = manual_block("move-fence");
-    let [start_clone, ..] = manual_blocks::<5>("clone-commands");
+    let [start_clone, ..] = manual_blocks::<3>("clone-commands");
 
     let mut cases = vec![
         (&restore, "sed -i /keys-encryption/d FOLDER/keys.yaml".to_owned()),

@@ -125,7 +125,7 @@ fn a_container_mounts_only_the_secrets_that_it_uses() -> Result<()> {
 /// Returns the names of the Secrets and token volumes that a container needs.
 fn used_secrets(pod: &str, container: &str) -> &'static [&'static str] {
     match (pod, container) {
-        (_, "certificate-authority" | "check-conditions" | "wait") => &["management"],
+        (_, "certificate-authority" | "check-conditions" | "wait" | "etcd-storage") => &["management"],
         ("job", _) | (_, "install") => &[],
         ("demo-test", _) => &["demo-kubeconfig"],
         (_, "restore") => &["management", "restore-identity", "store", "second"],
@@ -320,6 +320,8 @@ fn common_labels_reach_all_objects_and_pods_but_no_immutable_field() -> Result<(
                 assert_eq!(metadata["labels"]["cost-center"], "42", "{metadata}");
             }
         }
+        // This is a copy of the StatefulSet.
+        object.pointer_mut("/data/statefulset.json").map(Value::take);
         assert!(!object.to_string().contains("cost-center"), "{object}");
     }
     for (name, pod) in labeled.pods() {
@@ -377,6 +379,8 @@ fn objects_that_processes_create_are_not_rendered() -> Result<()> {
     for (scenario, rendered) in charts()? {
         let rules = rendered.objects().filter_map(|role| role["rules"].as_array()).flatten();
         let creating = rules.filter(|rule| strings(&rule["verbs"]).contains(&"create"));
+        // The Job for etcd's volumes creates the StatefulSet as it is rendered.
+        let creating = creating.filter(|rule| strings(&rule["resources"]) != ["statefulsets"]);
         let names: Vec<_> = creating.flat_map(|rule| strings(&rule["resourceNames"])).collect();
         assert!(names.contains(&"demo-etcd-record"), "{scenario}: {names:?}");
         for object in rendered.objects() {
@@ -404,8 +408,10 @@ fn policies_and_budgets_select_the_pods_of_their_component() -> Result<()> {
     let rendered = Rendered::of(CHART, &[EVERYTHING], &[NAMED])?;
     let workloads: BTreeSet<_> =
         rendered.pods().map(|(name, _)| name).filter(|name| !name.ends_with("-test")).collect();
-    let is_wait_job = |job: &&Value| job["metadata"]["name"].as_str().is_some_and(|it| it.contains("-wait-"));
-    let wait_pod = &rendered.kind("Job").find(is_wait_job).context("the wait Job")?["spec"]["template"];
+    let pod_of_job = |part: &str| {
+        let job = rendered.kind("Job").find(|job| job["metadata"]["name"].to_string().contains(part));
+        job.map(|job| &job["spec"]["template"]).with_context(|| format!("no Job {part}"))
+    };
 
     for (kind, path) in [("PodDisruptionBudget", "selector"), ("NetworkPolicy", "podSelector")] {
         let mut covered = BTreeSet::new();
@@ -414,7 +420,9 @@ fn policies_and_budgets_select_the_pods_of_their_component() -> Result<()> {
 
             // The wait Job has the component of `helm test`, and is no workload.
             let pod = if name.ends_with("-test") {
-                wait_pod
+                pod_of_job("-wait-")?
+            } else if name.ends_with("-etcd-storage") {
+                pod_of_job("-etcd-storage-")?
             } else {
                 covered.insert(name);
                 rendered.pod(name)?

@@ -19,8 +19,8 @@ const UNCHANGED: &[(&str, &str)] = &[
     ("network.serviceSubnets", "cannot be changed"),
     ("apiServer.autoscaled", "excludes hibernation"),
     ("paused", "would hide the changes of the replica counts"),
-    ("etcd.storage.size", "claims cannot be changed"),
-    ("etcd.storage.className", "claims cannot be changed"),
+    ("etcd.storage.size", "a control plane without data rejects it"),
+    ("etcd.storage.className", "a control plane without data rejects it"),
     ("etcd.external.endpoints", "a release cannot switch to an external etcd"),
     ("etcd.external.prefix", "a release cannot switch to an external etcd"),
     ("etcd.external.secretName", "a release cannot switch to an external etcd"),
@@ -212,7 +212,9 @@ fn oversized_audit_policy_is_rejected() -> Result<()> {
 fn the_unedited_starter_file_installs_the_defaults() -> Result<()> {
     let starter = Rendered::of(CHART, &["values-starter.yaml"], &[])?;
     // The starter file names the versions.
-    let pinned = |object: &Value| object.to_string().replace(r#","--set-json=versionIsDefault=true""#, "");
+    // It is quoted once more in the copy of etcd's StatefulSet.
+    let flags = [r#","--set-json=versionIsDefault=true""#, r#",\"--set-json=versionIsDefault=true\""#];
+    let pinned = |object: &Value| object.to_string().replace(flags[0], "").replace(flags[1], "");
     let is_default =
         starter.objects().map(Value::to_string).eq(Rendered::of(CHART, &[], &[])?.objects().map(pinned));
     assert!(is_default, "update the versions in values-starter.yaml");

@@ -33,6 +33,7 @@ async fn argo_cd_installs_a_release_and_reverts_a_bad_commit() {
         assert_add_ons_are_listed(&hosted).await;
         revert_a_bad_commit(&plane, &tenant).await;
         only_fixed_replica_counts_are_restored(cluster, &tenant).await;
+        the_claim_template_follows_a_commit_and_its_revert(cluster, &tenant).await;
     }))
     .await;
 }
@@ -110,6 +111,20 @@ async fn only_fixed_replica_counts_are_restored(cluster: &ManagementCluster, ten
     commit(cluster, json!({"serviceAccountAnnotations": {"team": "a"}})).await;
     until_synced(cluster, "Healthy").await;
     assert_eq!(field(tenant, servers, ".spec.replicas").await, "2");
+}
+
+/// The first attempt of each sync fails, and has started the Job that lets the next one pass.
+async fn the_claim_template_follows_a_commit_and_its_revert(cluster: &ManagementCluster, tenant: &Tenant) {
+    let member = field(tenant, "pod/demo-etcd-0", ".metadata.uid").await;
+    for size in ["4Gi", "2Gi"] {
+        commit(cluster, json!({"etcd": {"storage": {"size": size}}})).await;
+        until_synced(cluster, "Healthy").await;
+        assert_eq!(
+            field(tenant, "statefulset/demo-etcd", ".spec.volumeClaimTemplates[0]..storage").await,
+            size
+        );
+    }
+    assert_eq!(field(tenant, "pod/demo-etcd-0", ".metadata.uid").await, member);
 }
 
 async fn field(tenant: &Tenant, object: &str, path: &str) -> String {

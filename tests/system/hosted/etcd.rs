@@ -3,7 +3,6 @@
 mod crashing_update;
 mod external;
 mod full;
-mod grow;
 mod last_member;
 mod network;
 mod only_copy;
@@ -11,6 +10,7 @@ mod placement;
 mod pod_tracker;
 mod rollback;
 mod special_updates;
+pub(crate) mod volumes;
 mod zones;
 
 use std::time::Duration;

@@ -7,6 +7,7 @@ mod progress;
 mod revert;
 mod revision;
 mod setup;
+mod size;
 mod suspension;
 
 use base_status::Reason;
@@ -35,6 +36,18 @@ async fn flux_runs_three_tenants() {
 #[ignore = "long: builds Flux"]
 async fn flux_reverts_a_wave_of_ten_that_fails_slowly() {
     with_slow_polling(Box::pin(revert::interrupts_a_wave_of_ten())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: builds the External Secrets Operator"]
+async fn argo_cd_grows_a_tenant() {
+    with_slow_polling(Box::pin(size::grows_in_one_commit(Tool::ArgoCd))).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: builds Flux"]
+async fn flux_grows_a_tenant() {
+    with_slow_polling(Box::pin(size::grows_in_one_commit(Tool::Flux))).await;
 }
 
 async fn follow_the_guide(tool: Tool) {

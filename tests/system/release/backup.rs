@@ -72,7 +72,7 @@ async fn identities(workers: &Workers<'_>) -> [String; 3] {
     [services, workers.until(&["get", "nodes", uids]).await, workers.sample_containers().await]
 }
 
-async fn until_stored(workers: &Workers<'_>, secret: &str) {
+pub(super) async fn until_stored(workers: &Workers<'_>, secret: &str) {
     let revision = create_secret(&client(&workers.kubeconfig()).await, "default", secret).await;
     eventually("the Secret is stored", WORKER_TIMEOUT, async || {
         let stored = workers.plane.status().await.backup().and_then(|backup| backup.latest_revision);

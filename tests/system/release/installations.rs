@@ -15,13 +15,13 @@ use test_harness::{Backups, Minio, NetworkNamespace, Plane as _, SETTLE_TIMEOUT,
 /// The number of Pods with the default values, of which three are etcd members.
 pub(super) const DEFAULT_PODS: usize = 14;
 /// The number of Pods of the small preset.
-pub(super) const SMALL_PODS: usize = 7;
+pub(crate) const SMALL_PODS: usize = 7;
 /// The value of `etcd.metricsPort` in the default release.
 pub(super) const ETCD_METRICS: u16 = 2382;
 /// The value of `serviceAccountKeyOverlap` in the default release, in seconds.
 pub(super) const KEY_OVERLAP: u64 = 30;
 
-pub(super) async fn new_tenant(cluster: &ManagementCluster) -> Tenant {
+pub(crate) async fn new_tenant(cluster: &ManagementCluster) -> Tenant {
     Tenant::new(&cluster.kubeconfig(), "tenant").await
 }
 
@@ -44,7 +44,7 @@ pub(super) async fn with_default(
 }
 
 /// Installs the small preset with more Helm arguments, and waits for this number of `pods`.
-pub(super) async fn with_small(
+pub(crate) async fn with_small(
     cluster: &ManagementCluster,
     tenant: &Tenant,
     values: &[&str],

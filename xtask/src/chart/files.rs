@@ -10,6 +10,14 @@ use super::annotated::Annotated;
 use super::{definitions, schema, table};
 use crate::checkout;
 
+/// The sizes of the example fleet, and the presets of each.
+const SIZES: [(&str, &[&str]); 4] = [
+    ("small", &["values-small.yaml"]),
+    ("default", &[]),
+    ("medium", &["values-ha.yaml"]),
+    ("large", &["values-ha.yaml", "values-large.yaml"]),
+];
+
 /// The directory of the main chart.
 pub(super) fn folder() -> PathBuf {
     checkout::root().join("charts/hosted-control-plane")
@@ -26,13 +34,13 @@ pub(super) fn annotated() -> Result<Annotated> {
         .with_rules(&read(&folder().join("value-rules.yaml"))?)
 }
 
-pub(super) fn generated() -> Result<[Generated; 4]> {
+pub(super) fn generated() -> Result<Vec<Generated>> {
     let annotated = annotated()?;
     let mut schema = schema::schema(&annotated)?;
     let [formats, types] = ["formats.yaml", "upstream-types.json"].map(|name| read(&folder().join(name)));
     definitions::add(&mut schema, &formats?, &types?)?;
     let schema = serde_json::to_string_pretty(&schema)? + "\n";
-    Ok([
+    let mut files = vec![
         Generated { path: folder().join("values.schema.json"), content: schema },
         Generated { path: folder().join("reserved-flags.json"), content: reserved_flags()? },
         Generated {
@@ -43,7 +51,25 @@ pub(super) fn generated() -> Result<[Generated; 4]> {
             path: checkout::root().join("docs/reference/values.md"),
             content: table::page(&annotated)?,
         },
-    ])
+    ];
+
+    for (size, presets) in SIZES {
+        let path = checkout::root().join(format!("charts/examples/fleet/sizes/{size}.yaml"));
+        files.push(Generated { path, content: fleet_size(presets)? });
+    }
+    Ok(files)
+}
+
+/// Returns one document for each of `presets`. A fleet is a chart of its own, and cannot read the main chart's files.
+fn fleet_size(presets: &[&str]) -> Result<String> {
+    let mut documents = Vec::new();
+    for name in presets {
+        let values: serde_json::Value = serde_saphyr::from_str(&read(&folder().join(name))?)?;
+        documents.push(serde_saphyr::to_string(&values)?);
+    }
+
+    let source = if presets.is_empty() { "defaults".to_owned() } else { presets.join(" and ") };
+    Ok(format!("# The chart's {source}. See docs/capacity.md#choose-a-size.\n{}", documents.join("---\n")))
 }
 
 /// The flags that the chart rejects in `extraArgs`, with their messages, by section of values.yaml.

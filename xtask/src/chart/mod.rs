@@ -22,7 +22,7 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Action {
-    /// Generate values.schema.json, docs/reference/values.md and reserved-flags.json.
+    /// Generate values.schema.json, docs/reference/values.md, reserved-flags.json and the fleet's sizes.
     Generate,
     /// Check the generated files, lint the charts, run their unit tests and validate their objects.
     Check,

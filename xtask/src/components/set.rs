@@ -42,6 +42,8 @@ pub(crate) enum Tools {
     Flux,
     /// The External Secrets Operator and its CRDs.
     ExternalSecrets,
+    /// The CSI hostpath driver, with its provisioner, resizer and registrar.
+    Csi,
 }
 
 const PAUSE_VERSION: &str = "1.0.0";
@@ -141,6 +143,13 @@ const EXTERNAL_SECRETS: [Source; 1] = [Source {
     ..Source::folder("external-secrets")
 }];
 
+const CSI: [Source; 1] = [Source {
+    module: "github.com/kubernetes-csi/csi-driver-host-path",
+    version_variable: "main.version",
+    tags: KUBERNETES_TAGS,
+    ..Source::folder("csi")
+}];
+
 const FLANNEL: [Source; 2] = [
     Source {
         module: "github.com/flannel-io/flannel",
@@ -216,6 +225,7 @@ impl ComponentSet {
             Tools::Kine => Self::of_sources("kine", "kine", KINE.iter()),
             Tools::CertManager => Self::of_sources("cert-manager", "cert-manager", CERT_MANAGER.iter()),
             Tools::Flux => Self::of_sources("Flux", "flux", FLUX.iter()),
+            Tools::Csi => Self::of_sources("CSI hostpath driver", "csi", CSI.iter()),
             Tools::ExternalSecrets => {
                 Self::of_sources("External Secrets Operator", "external-secrets", EXTERNAL_SECRETS.iter())
             }

@@ -7,11 +7,11 @@ use std::{env, fs};
 use anyhow::Result;
 
 use self::Fixture::{
-    ArgoCd, Calico, CertManager, Cilium, ClusterApi, DebugBinaries, Emulator, EveryStore, ExternalSecrets,
-    FakeClock, FaultTools, Flux, Gateway, Helm, Helm3, Kine, Kubeadm, Minio, NextVersion, NodeTools, Nodes,
-    OlderEtcd, OlderNodes, OlderVersions, OldestCluster, OtherLibraries, PreviousBuild, PreviousServers,
-    PreviousVersion, Prometheus, Proxies, Registry, Routers, StaticBinaries, UpstreamTests, Workers,
-    Yamllint,
+    ArgoCd, Calico, CertManager, Cilium, ClusterApi, Csi, DebugBinaries, Emulator, EveryStore,
+    ExternalSecrets, FakeClock, FaultTools, Flux, Gateway, Helm, Helm3, Kine, Kubeadm, Minio, NextVersion,
+    NodeTools, Nodes, OlderEtcd, OlderNodes, OlderVersions, OldestCluster, OtherLibraries, PreviousBuild,
+    PreviousServers, PreviousVersion, Prometheus, Proxies, Registry, Routers, StaticBinaries, UpstreamTests,
+    Workers, Yamllint,
 };
 use super::{previous, routes, stores};
 use crate::cargo_metadata::Workspace;
@@ -61,11 +61,15 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("hosted::compatibility::", &[PreviousBuild]),
     ("hosted::compatibility::release::", &[Minio, Workers]),
     ("hosted::demo::", &[Workers]),
+    ("hosted::etcd::volumes::", &[Csi]),
     ("hosted::explorer::", &[FaultTools, Minio]),
     ("hosted::explorer::every_change", &[OlderVersions]),
     ("hosted::fleet::", &[ExternalSecrets, Gateway, Minio, Registry, Yamllint]),
-    ("hosted::fleet::argo_cd", &[ArgoCd, ClusterApi]),
+    ("hosted::fleet::argo_cd", &[ArgoCd]),
+    ("hosted::fleet::argo_cd_grows", &[Csi]),
+    ("hosted::fleet::argo_cd_runs", &[ClusterApi]),
     ("hosted::fleet::flux", &[Flux]),
+    ("hosted::fleet::flux_grows", &[Csi]),
     ("hosted::fleet::flux_runs", &[ClusterApi]),
     ("hosted::flux::", &[Flux, Registry]),
     ("hosted::hibernation::a_kubelet_keeps_it_awake", &[Workers]),
@@ -97,9 +101,11 @@ const TABLE: &[(&str, &[Fixture])] = &[
     ("release::cluster_api", &[ClusterApi, Workers]),
     ("release::dead_node", &[Minio, Workers]),
     ("release::flux", &[Flux, Registry]),
+    ("release::grow", &[Csi]),
     ("release::harmful_change", &[Minio, Workers]),
     ("release::kubeadm", &[Minio, Workers]),
     ("release::manifests", &[Calico]),
+    ("release::namespace", &[Minio, Workers]),
     ("release::pause", &[Minio, Workers]),
     ("release::postgresql", &[Kine]),
     ("release::restore", &[Minio, Workers]),
@@ -134,6 +140,8 @@ pub(crate) enum Fixture {
     ArgoCd,
     Flux,
     ExternalSecrets,
+    /// The CSI hostpath driver and its sidecars.
+    Csi,
     CertManager,
     /// Upstream's end-to-end tests. Their directory replaces that of the workers' tools above.
     UpstreamTests,
@@ -260,6 +268,7 @@ impl Fixture {
             ExternalSecrets => {
                 command.env("PILOTHOUSE_EXTERNAL_SECRETS", components::ensure_tools(Tools::ExternalSecrets)?);
             }
+            Csi => _ = command.env("PILOTHOUSE_CSI", components::ensure_tools(Tools::Csi)?),
             CertManager => {
                 command.env("PILOTHOUSE_CERT_MANAGER", components::ensure_tools(Tools::CertManager)?);
             }

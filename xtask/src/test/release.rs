@@ -26,6 +26,7 @@ const CLAIMS: &[(&str, &str)] = &[
     ("scale_etcd", "scale etcd"),
     ("rotate_keys", "rotate keys"),
     ("slow_disk", "If the etcd leader has a slow disk, another member takes over"),
+    ("grow", "grow its volumes"),
     ("hibernate", "hibernate until their next request"),
     ("autoscaler", "autoscalers"),
     ("manifests", "vendors' manifests"),
@@ -37,6 +38,7 @@ const CLAIMS: &[(&str, &str)] = &[
     ("harmful_change", "Harmful changes are rejected, and the cluster keeps serving"),
     ("backup", "Backup is continuous"),
     ("restore", "restores an earlier state, and prints the command that undoes it"),
+    ("namespace", "brings back one namespace while the API serves"),
     ("pause", "be paused"),
     ("dead_node", "kubelets notice a dead API server within 10 s"),
 ];

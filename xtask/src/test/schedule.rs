@@ -94,7 +94,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("hosted::etcd::a_rollout_stops", SharedCluster(3)),
     ("hosted::etcd::crashing_update::", SharedCluster(3)),
     ("hosted::etcd::etcd_scales_down", SharedCluster(3)),
-    ("hosted::etcd::grow::", SharedCluster(3)),
+    ("hosted::etcd::volumes::the_guide", SharedCluster(3)),
     ("hosted::etcd::placement::", SharedCluster(3)),
     ("hosted::etcd::scaling_to_one_member", SharedCluster(3)),
     ("hosted::etcd::the_last_departing", SharedCluster(3)),

@@ -1,6 +1,7 @@
 {{/* Reads the folder tenants/. Every file is read, or rejected by its name. */}}
 
-{{/* The tenants as JSON, by name. Each has a name, a wave, its own values and the path of its file.
+{{/* The tenants as JSON, by name. Each has a name, a wave, the path of its file, and optionally
+     a size and its own values.
      Argument: context. */}}
 {{- define "fleet.tenantFiles" }}
   {{- $tenants := dict }}
@@ -45,12 +46,12 @@
   {{- with $tenant.Error }}
     {{- fail (printf "%s is not a map in valid YAML and UTF-8: %s. If a value has {{, put it into quotes." $.path .) }}
   {{- end }}
-  {{- with omit $tenant "name" "wave" "values" }}
-    {{- fail (printf "%s must have only the keys name, wave and values, but has %s." $.path (keys . | sortAlpha | join ", ")) }}
+  {{- with omit $tenant "name" "wave" "size" "values" }}
+    {{- fail (printf "%s must have only the keys name, wave, size and values, but has %s." $.path (keys . | sortAlpha | join ", ")) }}
   {{- end }}
 
   {{- /* The parser keeps only the last of two equal keys. */}}
-  {{- range $key := list "name" "wave" "values" }}
+  {{- range $key := list "name" "wave" "size" "values" }}
     {{- if gt (regexFindAll (printf `(?m)^["']?%s["']? *:` $key) $.text 2 | len) 1 }}
       {{- fail (printf "%s repeats the key %s. Remove one, or separate two tenants with a line ---." $.path $key) }}
     {{- end }}

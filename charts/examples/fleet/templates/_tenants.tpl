@@ -29,6 +29,7 @@
        objects    The extraObjects of values.yaml, and the ConfigMaps of the manifests.
        given      Those extraObjects alone.
        manifests  The keys of those ConfigMaps.
+       sizes      The values of each size, as JSON.
        values     The other values, as JSON. */}}
 {{- define "fleet.shared" }}
   {{- $file := dict "values" .Values.values "path" "values.yaml" }}
@@ -40,7 +41,8 @@
 
   {{- $values := omit .Values.values "extraObjects" | toJson }}
   {{- $objects := merge (deepCopy $given) $manifests }}
-  {{- dict "objects" $objects "given" $given "manifests" (keys $manifests | sortAlpha) "values" $values | toJson }}
+  {{- $sizes := include "fleet.sizes" . | fromJson }}
+  {{- dict "objects" $objects "given" $given "manifests" (keys $manifests | sortAlpha) "sizes" $sizes "values" $values | toJson }}
 {{- end }}
 
 {{/* Replaces the tenant's own values with the merged ones, and checks them. Argument: dict with root, shared,
@@ -52,7 +54,8 @@
   {{- include "fleet.checkText" (dict "path" $tenant.path "key" "values" "value" $own) }}
   {{- include "fleet.checkTypes" $file }}
   {{- $given := include "fleet.objectsOf" $file | fromJson }}
-  {{- $values := mergeOverwrite (fromJson .shared.values) (omit $own "extraObjects" | deepCopy) }}
+  {{- $size := include "fleet.valuesOfSize" (dict "root" .root "sizes" .shared.sizes "tenant" $tenant) | fromJson }}
+  {{- $values := mergeOverwrite (fromJson .shared.values) $size (omit $own "extraObjects" | deepCopy) }}
 
   {{- with include "fleet.rotations" (dict "shared" .root.Values.values "own" $own "path" $tenant.path) | fromJson }}
     {{- $_ := mergeOverwrite $values (dict "certificateAuthority" (dict "rotation" .)) }}

@@ -45,7 +45,13 @@ spec:
 {{- range $fleet.tenants }}
 {{- /* A paused Cluster, a dead worker or a failed refresh of a Secret says nothing about the change. */}}
 {{- $values := include "fleet.completeValues" (dict "fleet" $fleet "tenant" .) | fromJson }}
+{{- $customGroups := list "gateway.networking.k8s.io" "monitoring.coreos.com" }}
 {{- range $object := $values.extraObjects }}
+  {{- $group := dig "apiVersion" "" ($object | default dict) | toString | dir }}
+  {{- $isBuiltIn := has $group (list "." "apps" "autoscaling" "batch" "networking.k8s.io" "policy" "rbac.authorization.k8s.io") }}
+  {{- if not $isBuiltIn }}
+    {{- $customGroups = append $customGroups $group }}
+  {{- end }}
   {{- if and $object (kindIs "map" $object.metadata) }}
     {{- $_ := merge $object.metadata (dict "annotations" (dict "argocd.argoproj.io/ignore-healthcheck" "true")) }}
   {{- end }}
@@ -60,8 +66,8 @@ metadata:
     pilothouse.io/wave: {{ quote .wave }}
   annotations:
     argocd.argoproj.io/sync-wave: {{ quote .wave }}
-    {{- /* Otherwise, the defaults of a CRD or a webhook keep an object out of sync. */}}
-    argocd.argoproj.io/compare-options: ServerSideDiff=true
+    {{- /* A server-side diff would reject a change of etcd.storage before its Job can run. */}}
+    argocd.argoproj.io/compare-options: ServerSideDiff=false
     {{- include "fleet.keep" $ | nindent 4 }}
 spec:
   project: default
@@ -75,6 +81,12 @@ spec:
       skipTests: true
       values: |
         {{- toYaml $values | nindent 8 }}
+  {{- /* Argo CD does not know the defaults that a CRD adds to the entries of a list, and would never be in
+         sync. Each commit still applies these lists. */}}
+  ignoreDifferences:
+    {{- range uniq $customGroups | sortAlpha }}
+    - {group: {{ quote . }}, kind: "*", jqPathExpressions: [".spec | .. | arrays"]}
+    {{- end }}
   {{- /* Each entry of the history would be another copy of the values. */}}
   revisionHistoryLimit: 0
   syncPolicy:

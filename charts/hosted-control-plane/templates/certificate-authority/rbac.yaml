@@ -75,7 +75,8 @@ rules:
       - {{ $release }}-etcd-{{ $ordinal }}
       {{- end }}
     verbs: [delete]
-  # etcd's claims have the same owner as the keys. A Pod stays if its claim is being deleted.
+  # etcd's claims have the same owner as the keys, and are expanded while etcd has no leader. A Pod
+  # stays if its claim is being deleted.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list]

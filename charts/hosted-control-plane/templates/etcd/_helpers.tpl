@@ -17,6 +17,12 @@
   {{- if not $pod.runtimeClassName }}true{{ end }}
 {{- end }}
 
+{{/* The entry of acceptedChanges that allows new volumes with the size and the class of etcd.storage.
+     Argument: context. */}}
+{{- define "pilothouse.storageConsent" }}
+  {{- list "replace-volumes" .Values.etcd.storage.className .Values.etcd.storage.size | compact | join "/" }}
+{{- end }}
+
 {{/* The end of the preflight Job's name, or nothing if the release has no such Job. A Job's template is
      immutable, so the name has its hash. Argument: context. */}}
 {{- define "pilothouse.preflightSuffix" }}

@@ -48,13 +48,14 @@ rules:
     resources: [jobs]
     verbs: [get]
   {{- $replacesLostVolumes := include "pilothouse.seconds" .Values.etcd.lostVolumeTimeout | int }}
+  {{- $replacesVolumes := has (include "pilothouse.storageConsent" .) (.Values.acceptedChanges | default list) }}
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     resourceNames:
       {{- range $pod := $pods }}
       - data-{{ $pod }}
       {{- end }}
-    verbs: [get{{ if $replacesLostVolumes }}, delete{{ end }}]
+    verbs: [get, patch{{ if or $replacesLostVolumes $replacesVolumes }}, delete{{ end }}]
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames:

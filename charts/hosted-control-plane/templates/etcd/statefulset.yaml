@@ -98,6 +98,10 @@ metadata:
     argocd.argoproj.io/sync-options: Prune=false
     {{- /* The leader checks the version before an eviction, and an image digest does not name it. */}}
     pilothouse.io/etcd-version: {{ include "pilothouse.etcdVersion" . | quote }}
+    {{- /* The leader replaces a volume that does not fit the claim template only with this consent. */}}
+    {{- $consent := include "pilothouse.storageConsent" . }}
+    pilothouse.io/storage-consent: {{ quote $consent }}
+    pilothouse.io/storage-accepted: {{ has $consent (.Values.acceptedChanges | default list) | quote }}
     {{- with include "pilothouse.preflightSuffix" . }}
     pilothouse.io/preflight-job: {{ $release }}-{{ . }}
     {{- end }}

@@ -16,7 +16,7 @@ kind: Role
 metadata:
   {{- toYaml $metadata | nindent 2 }}
 rules:
-  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims, pods], verbs: [list]}
   - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [list]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -72,7 +72,7 @@
   {{- $comparison := dict "claims" $earlierClaims "storage" .root.Values.etcd.storage }}
   {{- $differences := include "pilothouse.storageDifferences" $comparison }}
 
-  {{- /* If the control plane has data, there is no correction, and _etcd-storage.tpl has the remedy. */}}
+  {{- /* If the control plane has data, there is no correction, and its volumes follow the values. */}}
   {{- if $differences }}
     {{- $correction := include "pilothouse.correction" (dict
           "root" .root "release" $release "objects" (join " " $objects) "claim" (first $emptyClaims)) }}

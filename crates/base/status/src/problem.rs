@@ -198,6 +198,9 @@ pub enum Reason {
     RollingOut,
     /// etcd does not report its desired number of voting members.
     EtcdMembersChanging,
+    /// A volume of etcd does not have the size or the class of `etcd.storage` yet. This is only a notice for a
+    /// volume that no change is waiting for.
+    EtcdVolumesOutdated,
     /// A child has to restart to load new certificates, keys or a memory limit.
     RestartPending,
     /// Manifests, add-ons or routes are being applied or checked.
@@ -322,6 +325,7 @@ impl Reason {
             | Self::ClusterAPIFailed => (Effect::Degraded, OnWait::Report),
             Self::RollingOut
             | Self::EtcdMembersChanging
+            | Self::EtcdVolumesOutdated
             | Self::RestartPending
             | Self::ApplyingObjects
             | Self::RevocationPending

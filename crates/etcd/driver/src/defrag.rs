@@ -99,6 +99,10 @@ impl SpaceManager<'_> {
         if self.no_space.is_shown() || self.child.status.borrow().as_ref().is_some_and(|it| it.has_errors) {
             return ACTIVE_INTERVAL;
         }
+        // A change is complete only once the member has noticed its larger volume.
+        if self.quota.is_limited() {
+            return ACTIVE_INTERVAL;
+        }
         if self.check_interval.is_none() {
             return ALARM_INTERVAL;
         }
@@ -127,6 +131,7 @@ impl SpaceManager<'_> {
 
         if !status.has_errors {
             self.quota.reset();
+            self.quota.follow_volume(&self.restarts).await;
         } else if let Some(raise) = Box::pin(self.quota.plan_raise(&etcd, &status)).await {
             // Keeps a defragmentation from starting while etcd stops.
             self.planner.reset();

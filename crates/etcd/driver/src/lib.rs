@@ -30,6 +30,7 @@ mod membership;
 mod peer_trust;
 mod preflight;
 mod quota;
+mod quota_limit;
 pub mod record;
 mod recovery;
 mod remedy;

@@ -45,7 +45,9 @@ pub(crate) struct Member {
     pub(crate) rejoin_lock: RefCell<Option<RejoinLock>>,
     /// Whether another process was found to run as this member.
     pub(crate) has_duplicate: Cell<bool>,
-    /// The quota for the next start, in bytes. A full cluster can raise it above the configured one.
+    /// The quota that the member should have, in bytes. A full cluster can raise it above the configured one.
+    pub(crate) wanted_quota: Cell<u64>,
+    /// The quota of the running or next etcd, in bytes. It is below the wanted one while the volume is too small.
     pub(crate) quota: Cell<u64>,
     /// The version of the etcd binary, once it is known.
     pub(crate) version: Cell<Option<supervisor_flags::Release>>,
@@ -80,6 +82,7 @@ impl Member {
             last_record: RefCell::default(),
             rejoin_lock: RefCell::default(),
             has_duplicate: Cell::new(false),
+            wanted_quota: Cell::new(config.etcd.quota.0),
             quota: Cell::new(config.etcd.quota.0),
             version: Cell::default(),
             started: Instant::now(),

@@ -1,8 +1,9 @@
-//! Restarts a full etcd with the higher quota of its Pod template. Every member does this for itself.
+//! Restarts etcd with a higher quota: that of the Pod template while etcd is full, or its own once the volume
+//! has grown. Every member does this for itself.
 
 use std::time::Duration;
 
-use base_status::State;
+use base_status::{Effect, OnWait, Problem, Reason, State};
 use etcd_api::{MemberClient, MemberStatus};
 use etcd_planner::{QuotaPlanner, QuotaRestart, QuotaView};
 use supervisor_runtime::RestartRequester;
@@ -13,6 +14,8 @@ use crate::cluster::objects::template_quota;
 use crate::cluster::{Lookup, REQUEST_TIMEOUT};
 use crate::member::Member;
 use crate::membership::shutdown::local_state;
+use crate::quota_limit;
+use crate::status_line::ProblemGuard;
 use crate::volume::MIB;
 
 /// How often the StatefulSet is checked for a higher quota during an alarm.
@@ -21,6 +24,9 @@ const QUOTA_INTERVAL: Duration = Duration::from_secs(5);
 /// A planned restart of a full etcd with a higher quota.
 #[derive(Clone, Copy)]
 pub(crate) struct QuotaRaise {
+    /// The quota of the Pod template.
+    wanted_bytes: u64,
+    /// The part of it that the volume holds.
     quota_bytes: u64,
     restart: QuotaRestart,
 }
@@ -32,12 +38,48 @@ pub(crate) struct QuotaMonitor<'a> {
     started: Instant,
     planner: QuotaPlanner,
     next_check: Instant,
+    limited: ProblemGuard,
+    /// Whether a restart for a grown volume is requested.
+    has_grown: bool,
 }
 
 impl<'a> QuotaMonitor<'a> {
     pub(crate) fn new(member: &'a Member, child: &'a Child) -> Self {
         let now = Instant::now();
-        Self { member, child, started: now, planner: QuotaPlanner::default(), next_check: now }
+        let limited = ProblemGuard::new(&member.status, "quotaLimit");
+        Self {
+            member,
+            child,
+            started: now,
+            planner: QuotaPlanner::default(),
+            next_check: now,
+            limited,
+            has_grown: false,
+        }
+    }
+
+    /// Whether etcd runs with less than its quota, because its volume is too small.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.member.quota.get() < self.member.wanted_quota.get()
+    }
+
+    /// Reports a limited quota, and requests a planned restart once the volume holds more.
+    pub(crate) async fn follow_volume(&mut self, restarts: &RestartRequester) {
+        if !self.is_limited() || self.has_grown {
+            return;
+        }
+
+        let (running, wanted) = (self.member.quota.get(), self.member.wanted_quota.get());
+        let possible = quota_limit::for_raise(self.member, wanted).await;
+        // A restart would lose a data directory that was deleted.
+        self.has_grown = possible > running && !self.child.health().data_deleted();
+        if self.has_grown {
+            restarts.request(&format!(
+                "raising the quota to {} MiB, because the volume has grown",
+                possible / MIB
+            ));
+        }
+        self.limited.set((!self.has_grown).then(|| limited_quota(running, wanted)));
     }
 
     /// Forgets the plan, because etcd has no alarm.
@@ -67,19 +109,36 @@ impl<'a> QuotaMonitor<'a> {
 
         let (Lookup::Included, Some(object)) = member.desired.refresh_from(set).await else { return None };
         let running = status.quota_bytes?;
-        let desired = template_quota(&object)?.0;
+        let wanted_bytes = template_quota(&object)?.0;
+        let desired = quota_limit::for_raise(member, wanted_bytes).await;
         let (local, peers) = tokio::join!(local_state(member, child), member.peers.states());
         let data_deleted = child.health().data_deleted();
         let view = QuotaView { running, desired, data_deleted, local, peers };
         let restart = self.planner.plan(&view, self.started.elapsed())?;
-        Some(QuotaRaise { quota_bytes: desired, restart })
+        Some(QuotaRaise { wanted_bytes, quota_bytes: desired, restart })
     }
 
     /// Sets the quota of the next etcd, and requests the restart.
     pub(crate) fn restart_with(&self, raise: QuotaRaise, restarts: &RestartRequester) {
-        let QuotaRaise { quota_bytes, restart } = raise;
+        let QuotaRaise { wanted_bytes, quota_bytes, restart } = raise;
+        self.member.wanted_quota.set(wanted_bytes);
         self.member.quota.set(quota_bytes);
         self.child.interrupts_quorum.set(restart == QuotaRestart::InterruptsQuorum);
         restarts.request(&format!("raising the quota of a full etcd to {} MiB", quota_bytes / MIB));
     }
+}
+
+/// This is only a notice, because the claim's own problem says whether a change is waiting for the volume.
+fn limited_quota(running: u64, wanted: u64) -> Problem {
+    let message = format!(
+        "etcd has a quota of {}Mi instead of {}Mi until its volume is larger",
+        running / MIB,
+        wanted / MIB
+    );
+    let problem = Problem::new(
+        Reason::EtcdVolumesOutdated,
+        message,
+        "if the volume is not growing, enlarge it or lower etcd.quota",
+    );
+    Problem { effect: Effect::Notice, on_wait: OnWait::Report, ..problem }
 }

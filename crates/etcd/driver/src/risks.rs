@@ -7,8 +7,9 @@ use std::time::Duration;
 use base_names::{Component, ReleaseObjects, labels};
 use base_status::{Problem, Reason};
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use net::management_api::{ManagementError, is_claim_terminating, list};
+use net::management_api::{ManagementError, find, is_claim_terminating, list};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -66,6 +67,17 @@ async fn shared_node(
     Ok(placement::check(&members, &member.name, &pods))
 }
 
+/// Whether the Pod `name` is on its way out, while other members have the data. The rollout deletes a claim
+/// right after its Pod.
+async fn is_being_replaced(
+    member: &Member,
+    set: &StatefulSetMembers,
+    name: &str,
+) -> Result<bool, ManagementError> {
+    let pod = find::<Pod>(&set.api, name).await?;
+    Ok(member.desired.known().len() > 1 && pod.is_none_or(|pod| pod.metadata.deletion_timestamp.is_some()))
+}
+
 /// Returns a problem if a member's volume claim is being deleted. The remedy names only one Pod,
 /// because deleting several at once could lose the quorum.
 async fn deleted_claim(
@@ -75,7 +87,9 @@ async fn deleted_claim(
     let members = member.desired.known();
     let mut pods = Vec::new();
     for known in members.iter() {
-        if is_claim_terminating(&set.api, &known.name).await? {
+        if is_claim_terminating(&set.api, &known.name).await?
+            && !is_being_replaced(member, set, &known.name).await?
+        {
             pods.push(known.name.as_str());
         }
     }

@@ -1,5 +1,5 @@
-//! The leader's background task that follows the StatefulSet. It removes surplus members and evicts
-//! outdated Pods one at a time (`docs/design/etcd.md#rollouts`). While the management API is
+//! The leader's background task that follows the StatefulSet. It removes surplus members, expands claims,
+//! and evicts outdated Pods one at a time (`docs/design/etcd.md#rollouts`). While the management API is
 //! unreachable, it does nothing.
 
 mod observer;
@@ -8,6 +8,7 @@ mod problems;
 mod rejection;
 mod replacement;
 mod scale_down;
+mod volumes;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -16,7 +17,11 @@ use std::time::Duration;
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{EvictionReason, EvictionTarget, ListedMember, PeerIntent, RolloutPlanner};
 use k8s_openapi::api::apps::v1::StatefulSet;
-use net::management_api::{Evicted, Followed, delete_pod, evict, follow};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt as _;
+use net::management_api::{
+    Evicted, Followed, ManagementError, check_deletion, delete_claim, delete_pod, evict, follow,
+};
 use supervisor_flags::Release;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -26,6 +31,7 @@ use self::preflight_wait::{PreflightJob, PreflightWait};
 use self::problems::{plan_problem, stalled_update, unreadable_set};
 use self::rejection::{quota_rejection, version_rejection};
 use self::scale_down::ScaleDown;
+use self::volumes::Volumes;
 use crate::child::Child;
 use crate::cluster::{Lookup, REQUEST_TIMEOUT, StatefulSetMembers};
 use crate::member::Member;
@@ -41,7 +47,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// to one member loses the quorum if the leader misses it.
 const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// How often a rejected template is checked again. The database may shrink or be downgraded.
+/// How often a rejected template or expansion is checked again. The database may shrink or be downgraded, and
+/// a storage class or a quota may change.
 const REJECTION_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs until it is dropped. Returns at once if the member list is fixed.
@@ -107,6 +114,7 @@ struct Rollout<'a> {
     preflight: PreflightWait,
     update_stall: ProblemGuard,
     scale_down: ScaleDown,
+    volumes: Volumes,
 }
 
 impl<'a> Rollout<'a> {
@@ -129,6 +137,7 @@ impl<'a> Rollout<'a> {
             preflight: PreflightWait::new(&member.status),
             update_stall: ProblemGuard::new(&member.status, "updateStall"),
             scale_down: ScaleDown::new(&member.status),
+            volumes: Volumes::default(),
         }
     }
 
@@ -233,6 +242,19 @@ impl<'a> Rollout<'a> {
             return Ok(());
         }
 
+        // The Pods are updated even if the claims cannot be read or expanded. The update may repair that.
+        let expansion = Box::pin(self.volumes.advance(&set.api, &object)).await;
+        if let Err(error) = &expansion {
+            tracing::warn!(error = error.summary(), "cannot check or expand the members' volume claims");
+        }
+        if expansion.is_err() || self.volumes.is_unsettled() {
+            self.next_read = Some(Instant::now() + REJECTION_RETRY_INTERVAL);
+        }
+        // No member can join during an alarm, because the rejoin lock is a write.
+        if status.has_errors {
+            self.volumes.postpone_replacements();
+        }
+
         // Prefer the version on the volume, because the next Pod will check that one. It follows
         // etcd's status with a delay.
         let stored = member.volume.blocking(VolumeFiles::cluster_version).await.ok().flatten();
@@ -260,7 +282,7 @@ impl<'a> Rollout<'a> {
         let (Lookup::Unknown(reason) | Lookup::NoMembers(reason)) = lookup else { return };
         self.update_status.set(&format!("paused: cannot read {}: {reason}", self.set.describe()));
 
-        // The operator removes or empties the StatefulSet for a pause, or to enlarge the volumes.
+        // A pause empties the StatefulSet, and a change of its claim template removes it for a moment.
         let is_failure = matches!(lookup, Lookup::Unknown(_));
         self.update_stall.stall(is_failure.then(|| unreadable_set(&self.set.describe(), reason)));
         self.updating = false;
@@ -297,7 +319,8 @@ impl<'a> Rollout<'a> {
             return Update::Idle;
         }
 
-        let observer = Observer { member: self.member, child: self.child, set: self.set };
+        let observer =
+            Observer { member: self.member, child: self.child, set: self.set, volumes: &self.volumes };
         let view = match observer.observe(object, listed).await {
             Ok(view) => view,
             Err(error) => return Update::Failing(format!("paused: {}", error.summary())),
@@ -314,7 +337,9 @@ impl<'a> Rollout<'a> {
             return Update::Held(status);
         }
 
-        self.evict(etcd, &target, status).await
+        let claim =
+            if plan.replaces_volume { self.volumes.replaced_claim(&target.name).cloned() } else { None };
+        Box::pin(self.evict(etcd, &target, claim, status)).await
     }
 
     /// Holds the update of the only member until the preflight Job that the StatefulSet names has
@@ -328,9 +353,16 @@ impl<'a> Rollout<'a> {
         self.preflight.check(&self.set.api, &job, version, waited).await
     }
 
-    /// Evicts `target` if this member still leads. The result has the plan's `status`, and any obstacle.
-    async fn evict(&mut self, etcd: &MemberClient, target: &EvictionTarget, status: String) -> Update {
-        let EvictionTarget { name, uid, reason } = target;
+    /// Evicts `target` and deletes `claim`, if this member still leads. The result has the plan's `status`, and
+    /// any obstacle.
+    async fn evict(
+        &mut self,
+        etcd: &MemberClient,
+        target: &EvictionTarget,
+        claim: Option<PersistentVolumeClaim>,
+        status: String,
+    ) -> Update {
+        let EvictionTarget { name, reason, .. } = target;
         if Instant::now() < self.next_eviction {
             return self.after_last_eviction(status);
         }
@@ -347,14 +379,7 @@ impl<'a> Rollout<'a> {
         }
 
         maintenance.borrow_mut().evicting = true;
-        let result = match evict(&self.set.api, name, uid).await {
-            // With two unready members, the budget denies every eviction, although the update may be what
-            // repairs them. The planner has checked that the others have a quorum.
-            Ok(Evicted::NotNow(_)) if *reason == EvictionReason::Unhealthy => {
-                delete_pod(&self.set.api, name, uid).await.map(|()| Evicted::Yes)
-            }
-            result => result,
-        };
+        let result = Box::pin(self.remove_pod(target, claim.as_ref())).await;
         maintenance.borrow_mut().evicting = false;
 
         match result {
@@ -367,6 +392,38 @@ impl<'a> Rollout<'a> {
             Err(error) => self.eviction_error = Some(format!("eviction failed: {}", error.summary())),
         }
         self.after_last_eviction(status)
+    }
+
+    /// Removes the Pod of `target`, and then `claim`.
+    async fn remove_pod(
+        &self,
+        target: &EvictionTarget,
+        claim: Option<&PersistentVolumeClaim>,
+    ) -> Result<Evicted, ManagementError> {
+        let EvictionTarget { name, uid, reason } = target;
+        let api = &self.set.api;
+        if let Some(claim) = claim {
+            // Otherwise the member would be evicted again and again.
+            check_deletion(api, claim).await?;
+        }
+
+        let evicted = match evict(api, name, uid).await? {
+            // With two unready members, the budget denies every eviction, although the update may be what
+            // repairs them. The planner has checked that the others have a quorum.
+            Evicted::NotNow(_) if *reason == EvictionReason::Unhealthy => {
+                delete_pod(api, name, uid).await?;
+                Evicted::Yes
+            }
+            evicted => evicted,
+        };
+
+        // The deletion cannot be canceled, so it comes last. If this process ends before it, the member
+        // returns with its old volume. The planner has checked that a quorum of the others has the data.
+        if let (Evicted::Yes, Some(claim)) = (&evicted, claim) {
+            delete_claim(api, &claim.name_any()).await?;
+            tracing::info!(claim = claim.name_any(), "deleted a claim, so that its member gets a new volume");
+        }
+        Ok(evicted)
     }
 
     /// The state of the update, which is failing if the last eviction has failed.

@@ -38,7 +38,7 @@ pub use observation::{
     PeerVolume, Quorum, Record, RecordEntry, Volume,
 };
 pub use preconditions::{ShutdownStep, needs_disk_space, plan_shutdown_step};
-pub use quota::{QuotaPlanner, QuotaRestart, QuotaView};
+pub use quota::{QuotaPlanner, QuotaRestart, QuotaView, quota_for_volume};
 pub use rollout::{
     CRASH_PAUSE, EvictionReason, EvictionTarget, PodState, RolloutMember, RolloutPlan, RolloutPlanner,
     RolloutView, UnreachedMember,

@@ -1,4 +1,4 @@
-//! Decides when a member of a full cluster restarts with a higher quota
+//! Decides which quota a volume allows, and when a member of a full cluster restarts with a higher one
 //! (`docs/design/etcd.md#higher-quota`). No I/O.
 
 use std::time::Duration;
@@ -8,6 +8,26 @@ use crate::{LocalState, PeerState, check_restart};
 
 /// How long a restart waits for the members that the quorum needs. It outlasts the replacement of a Pod.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The space for etcd's write-ahead log, which has six files of 64 MB.
+const LOG_BYTES: u64 = 400 << 20;
+/// The lowest quota that the chart accepts.
+const MIN_QUOTA: u64 = 100 << 20;
+
+/// Returns the quota with which etcd starts on a file system of `total` bytes: `wanted` if that fits, or else
+/// the largest one that does. It stays above the `database`, so that a member that works keeps working.
+pub fn quota_for_volume(wanted: u64, total: u64, database: u64) -> u64 {
+    // The chart compares the quota with the claim, of which the file system takes up to an eighth for itself.
+    if wanted <= largest_quota(total.saturating_add(total / 7)) {
+        return wanted;
+    }
+    largest_quota(total).max(database + database / 10).min(wanted)
+}
+
+/// The chart's rule: 80% of the volume, and room for the log.
+fn largest_quota(volume: u64) -> u64 {
+    volume.saturating_sub(LOG_BYTES).min(volume / 5 * 4).max(MIN_QUOTA)
+}
 
 /// What a member observes during a NOSPACE alarm.
 #[derive(Debug, Clone)]

@@ -3,7 +3,7 @@
 //! Pods are evicted one at a time: unhealthy members first, the leader last. An eviction must leave
 //! a quorum that the API servers can use. The same Pod must remain the right choice for the settle time,
 //! which reveals a new member that crashes at once. One that crashes later pauses the rollout. A Pod that
-//! holds the only copy of the data is never evicted.
+//! holds the only copy of the data is never evicted. A member that needs a new volume counts as outdated.
 
 use std::time::Duration;
 
@@ -42,6 +42,8 @@ pub struct RolloutMember {
     pub unused_by: Option<String>,
     /// Whether the member's data is deleted with its Pod, as with an emptyDir or a deleted claim.
     pub ephemeral: bool,
+    /// Whether the member gets a new volume together with its next Pod.
+    pub needs_volume: bool,
     /// Whether etcd or its container has crashed in this Pod within the last [`CRASH_PAUSE`].
     pub crashed_recently: bool,
 }
@@ -72,6 +74,8 @@ pub struct RolloutPlan {
     pub status: Option<String>,
     /// The Pod to evict now.
     pub evict: Option<EvictionTarget>,
+    /// Whether that Pod's volume claim is deleted too.
+    pub replaces_volume: bool,
     /// An outdated Pod that stays, because it holds the only copy of the data.
     pub blocked: Option<String>,
     /// An updated member that an API server has not reached for too long.
@@ -171,6 +175,23 @@ impl RolloutPlanner {
 
     /// Returns the action to take now. `now` is the time on any monotonic clock.
     pub fn plan(&mut self, view: &RolloutView, now: Duration) -> RolloutPlan {
+        // A member whose volume must stay for now is still updated, because that may repair it.
+        let mut safe = view.clone();
+        for member in &mut safe.members {
+            member.needs_volume = member.needs_volume && may_replace_volume(view, member);
+        }
+
+        let mut plan = self.plan_pods(&safe, now);
+        if let Some(target) = &plan.evict {
+            plan.replaces_volume = safe.members.iter().any(|it| it.name == target.name && it.needs_volume);
+        }
+        if plan == RolloutPlan::default() && view.members.iter().any(|member| member.needs_volume) {
+            plan.status = Some("waiting for more members to serve, before one gets a new volume".to_owned());
+        }
+        plan
+    }
+
+    fn plan_pods(&mut self, view: &RolloutView, now: Duration) -> RolloutPlan {
         let Some(revision) = &view.revision else {
             *self = Self::new(self.settle);
             let status = "waiting for the StatefulSet controller to observe the latest spec".to_owned();
@@ -299,6 +320,12 @@ fn choose<'a>(view: &'a RolloutView, revision: &str) -> Choice<'a> {
     choose_eviction(view, next)
 }
 
+/// A member that is joining can become a voter at any moment, even while its Pod is being deleted. The others must
+/// therefore be a quorum of all desired members, and not only of today's voters.
+fn may_replace_volume(view: &RolloutView, member: &RolloutMember) -> bool {
+    may_delete_copy(others_serving(view, member), view.voters.max(view.members.len()))
+}
+
 /// Whether `member` is replaced under the rules for unhealthy members. The leader never is: it goes
 /// last, and waits for all other members.
 fn is_unhealthy_follower(view: &RolloutView, member: &RolloutMember) -> bool {
@@ -413,7 +440,7 @@ impl EvictionTarget {
 
 impl RolloutMember {
     fn is_outdated(&self, desired: &str) -> bool {
-        matches!(&self.pod, PodState::Present { revision, .. } if revision != desired)
+        matches!(&self.pod, PodState::Present { revision, .. } if revision != desired || self.needs_volume)
     }
 
     fn is_outdated_and_crashing(&self, desired: &str) -> bool {
@@ -421,7 +448,7 @@ impl RolloutMember {
     }
 
     fn is_updated(&self, desired: &str) -> bool {
-        matches!(&self.pod, PodState::Present { revision, .. } if revision == desired)
+        matches!(&self.pod, PodState::Present { revision, .. } if revision == desired && !self.needs_volume)
     }
 
     fn is_healthy(&self) -> bool {

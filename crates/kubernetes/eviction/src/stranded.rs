@@ -1,5 +1,5 @@
-//! Replaces outdated etcd Pods while etcd has no leader to do that (`docs/design/etcd.md#rollback`). It
-//! uses the management API only while a member is not ready.
+//! Expands etcd's claims and replaces its outdated Pods while etcd has no leader to do that
+//! (`docs/design/etcd.md#rollback`). It uses the management API only while a member is not ready.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use base_names::{Component, ReleaseObjects, labels, ports};
 use base_status::{Problem, Reason, SLOW_INTERVAL, State, StatusDocument, StatusRegistry};
 use base_wait::next_tick;
 use etcd_planner::stranded::{Activity, MemberPod, Planner, View};
+use etcd_storage::{Template, expand_claims};
 use futures_util::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, ContainerStatus, Pod, PodSpec, PodStatus};
@@ -87,6 +88,12 @@ impl StrandedPods {
         }
 
         let Some(set) = find::<StatefulSet>(&self.api, &self.stateful_set).await? else { return Ok(None) };
+        // A full volume can be what keeps etcd from starting. A failure must not hold up a rollback.
+        if let Some(template) = Template::of(&set)
+            && let Err(error) = Box::pin(expand_claims(&self.api, &template)).await
+        {
+            tracing::warn!(error = error.summary(), "cannot check or expand etcd's volume claims");
+        }
         let Some(revision) = pending_revision(&set) else { return Ok(None) };
 
         let pods = list::<Pod>(&self.api, &labels::selector(&self.objects, &[Component::Etcd])).await?;

@@ -1,6 +1,7 @@
-//! Deletion of Pods and volume claims.
+//! Deletion of Pods, volume claims and workloads.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
 
 use crate::management_api::object::{find, send_guarded};
@@ -27,6 +28,29 @@ pub async fn delete_pod(api: &ManagementApi, name: &str, uid: &str) -> Result<()
         Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
         result => result,
     }
+}
+
+/// Deletes `object` unless it has changed since it was read. Returns whether it has done so.
+pub async fn delete_unchanged<K: Object>(api: &ManagementApi, object: &K) -> Result<bool, ManagementError> {
+    let unchanged = Preconditions { uid: object.uid(), resource_version: object.resource_version() };
+    match delete::<K>(api, &object.name_any(), &DeleteParams::default().preconditions(unchanged)).await {
+        Err(error) if error.is_not_found() || error.is_conflict() => Ok(false),
+        result => result.map(|()| true),
+    }
+}
+
+/// Deletes `object`, and keeps what it owns. The object disappears once the garbage collector has released those.
+pub async fn delete_without_dependents<K: Object>(
+    api: &ManagementApi,
+    object: &K,
+) -> Result<(), ManagementError> {
+    let same_object = Preconditions { uid: object.uid(), resource_version: None };
+    delete::<K>(api, &object.name_any(), &DeleteParams::orphan().preconditions(same_object)).await
+}
+
+/// Fails if the management cluster would reject the deletion of `object`. Deletes nothing.
+pub async fn check_deletion<K: Object>(api: &ManagementApi, object: &K) -> Result<(), ManagementError> {
+    delete::<K>(api, &object.name_any(), &DeleteParams::default().dry_run()).await
 }
 
 async fn delete<K: Object>(

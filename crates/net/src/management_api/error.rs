@@ -67,6 +67,11 @@ impl ManagementError {
         self.code() == Some(403)
     }
 
+    /// Returns whether authorization, admission or validation has turned the request down (400, 403 or 422).
+    pub fn is_rejection(&self) -> bool {
+        matches!(self.code(), Some(400 | 403 | 422))
+    }
+
     /// Returns whether another client has changed or created the object (409).
     pub fn is_conflict(&self) -> bool {
         self.code() == Some(409)

@@ -121,7 +121,7 @@ mod tests {
             CLASSES.keys().filter(|key| has_sample(key)).count(),
             CLASSES.len()
         );
-        assert_eq!(CLASSES["etcd.storage.size"], Class::Fixed);
+        assert_eq!(CLASSES["nameOverride"], Class::Fixed);
     }
 
     #[test]

@@ -119,8 +119,6 @@ samples:
   - {forbidden: always, set: {network.serviceSubnets: [10.101.0.0/16]}}
   - {forbidden: byHelm, place: hosted, set: {nameOverride: other}}
   - {forbidden: byHelm, place: hosted, set: {platformAssignedIDs: true}}
-  - {forbidden: byHelm, place: hosted, set: {etcd.storage.size: 2Gi}}
-  - {forbidden: byHelm, place: hosted, set: {etcd.storage.className: other}}
 
 # Valid values with which a Pod cannot run. The explorer sets them in Pods, and then rolls back.
 unworkable:
@@ -150,6 +148,7 @@ notExplored:
     - "*.supervisorImage"
     - konnectivity.version
   It needs something else in the management cluster:
+    - etcd.storage
     - pods
     - "*.pod"
     - listenAddress

@@ -31,12 +31,12 @@ pub struct PodView {
     pub finished: bool,
 }
 
-/// Lists the Pods of a release, sorted by name. It omits the Pod of etcd's preflight Job.
+/// Lists the Pods of a release, sorted by name. It omits the Pods of etcd's Jobs.
 pub async fn pod_views(pods: &Api<Pod>, release: &str) -> Vec<PodView> {
     let labeled = ListParams::default().labels(&format!("app.kubernetes.io/instance={release}"));
     let listed = pods.list(&labeled).await.expect("the Pods are listed");
     let mut views: Vec<PodView> = listed.items.into_iter().map(PodView::from).collect();
-    views.retain(|view| view.component != "etcd-preflight");
+    views.retain(|view| !["etcd-preflight", "etcd-storage"].contains(&view.component.as_str()));
     views.sort_by(|one, other| one.name.cmp(&other.name));
     views
 }

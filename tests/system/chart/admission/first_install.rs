@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
+use test_harness::components;
 use test_harness::remedy::offered_command;
-use test_harness::{components, manual_block, manual_blocks};
 
 use super::changes::EXTERNAL;
 use super::{HELM, HELM_3, Management, chart};
@@ -98,23 +98,24 @@ async fn fixed_values_can_be_corrected_until_there_is_data() {
         attempts.kubectl(&format!("create configmap {record}"));
         for (values, command) in changes.iter().zip(&commands) {
             assert!(!attempts.succeeds(command), "{command}");
-            let objection = attempts.objection(HELM, values);
-            assert!(!objection.is_empty() && !objection.contains("delete"), "{objection}");
+            let objection = attempts.0.objection(
+                HELM,
+                &format!("upgrade demo --dry-run=server --set={values}"),
+                &chart(),
+            );
+            let follows_the_values = values.starts_with("etcd.storage");
+            assert!(
+                objection.is_empty() == follows_the_values && !objection.contains("delete"),
+                "{objection}"
+            );
         }
     }
     assert_eq!(attempts.kubectl(&format!("get {CLAIM} -o=jsonpath={{.metadata.deletionTimestamp}}")), "");
 
     // Values can keep `restore.url` long after the restore.
     attempts.bind();
+    let values = format!("{},restore.url=s3://a,restore.identitySecret=a", changes[0]);
     let objection =
-        attempts.objection(HELM, &format!("{},restore.url=s3://a,restore.identitySecret=a", changes[0]));
-    assert!(objection.contains("className") && offered_command(&objection).is_none(), "{objection}");
-
-    // With data, the error leads to the guide.
-    assert!(attempts.objection(HELM, changes[0]).contains("docs/capacity.md#replace-etcds-volumes"));
-    let [first_step, ..] = manual_blocks::<5>("grow-steps");
-    let class = manual_block("grow-storage-class");
-    let step = first_step.replace("-n tenant", "-n tenants").replace("'[\n", &format!("'[{class}"));
-    assert!(attempts.succeeds(&step), "{step}");
-    attempts.apply(changes[0]);
+        attempts.0.objection(HELM, &format!("upgrade demo --dry-run=server --set={values}"), &chart());
+    assert!(offered_command(&objection).is_none(), "{objection}");
 }

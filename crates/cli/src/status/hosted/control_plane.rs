@@ -7,7 +7,7 @@ use anyhow::{Result, anyhow, bail};
 use base_names::{ReleaseObjects, labels};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::{ConfigMap, Event, Namespace, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, Namespace, PersistentVolumeClaim, Pod};
 use kube::api::{Api, ListParams};
 use kube::{Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
@@ -70,7 +70,7 @@ impl HostedControlPlane {
 
     /// Returns a row for each existing or missing instance and for each workload that is rolling out.
     ///
-    /// Takes at most four times the timeout. After a failure, the next call rereads the kubeconfig, so it
+    /// Takes at most five times the timeout. After a failure, the next call rereads the kubeconfig, so it
     /// picks up renewed credentials.
     pub(crate) async fn status(&mut self) -> Result<ControlPlaneStatus> {
         if self.last_attempt_failed {
@@ -94,20 +94,18 @@ impl HostedControlPlane {
             self.list::<Deployment>("deployments"),
             self.list::<StatefulSet>("statefulsets")
         );
-        // The Pods are listed after the workloads. Otherwise, ready Pods from before a rollout
-        // could hide that it has begun.
-        let pods = self.list::<Pod>("pods").await?;
         let (deployments, stateful_sets) = workloads?;
-        let answers = self.request_statuses(&pods, turn).await?;
         let cluster_flags = self.cluster_flags.clone();
-        let mut observation = Observation {
-            pods,
-            deployments,
-            stateful_sets,
-            answers,
-            cluster_flags,
-            ..Observation::default()
-        };
+        let mut observation =
+            Observation { deployments, stateful_sets, cluster_flags, ..Observation::default() };
+        if observation.needs_claims() {
+            observation.claims = self.claims().await?;
+        }
+
+        // The Pods are listed after the workloads and the claims. Otherwise, ready Pods from before a
+        // rollout could hide that it has begun.
+        observation.pods = self.list::<Pod>("pods").await?;
+        observation.answers = self.request_statuses(&observation.pods, turn).await?;
 
         let now = OffsetDateTime::now_utc();
         if observation.needs_pause_record() {
@@ -121,6 +119,14 @@ impl HostedControlPlane {
             Err(anyhow!(self.explain_absence().await?))
         } else {
             Ok(status)
+        }
+    }
+
+    /// Lists the volume claims. A role without that permission still gets the rest of the status.
+    async fn claims(&self) -> Result<Vec<PersistentVolumeClaim>, HostedError> {
+        match Box::pin(self.list("persistentvolumeclaims")).await {
+            Err(HostedError::Forbidden { .. }) => Ok(Vec::new()),
+            result => result,
         }
     }
 

@@ -113,6 +113,8 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
         return Ok(wait);
     }
 
+    member.quota.set(Box::pin(crate::quota_limit::for_start(member)).await);
+
     match Box::pin(recovery::advance(member, recovery)).await? {
         Advance::Idle => {}
         Advance::Completed(step) => {

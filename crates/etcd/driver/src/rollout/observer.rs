@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use net::management_api::{ManagementError, PodExt as _, is_claim_terminating};
 
+use super::volumes::Volumes;
 use crate::child::Child;
 use crate::cluster::objects::{is_ephemeral, last_container_crash, template_lacks_hosts_file};
 use crate::cluster::{StatefulSetMembers, count_voters};
@@ -23,6 +24,7 @@ pub(super) struct Observer<'a> {
     pub(super) member: &'a Member,
     pub(super) child: &'a Child,
     pub(super) set: &'a StatefulSetMembers,
+    pub(super) volumes: &'a Volumes,
 }
 
 impl Observer<'_> {
@@ -41,7 +43,8 @@ impl Observer<'_> {
 
         let known = member.desired.known();
         let revision = update_revision(object);
-        let is_up_to_date = revision.is_some() && all_updated(object, known.len());
+        let is_up_to_date =
+            revision.is_some() && all_updated(object, known.len()) && !self.volumes.has_replacements();
         let pods = if is_up_to_date { BTreeMap::new() } else { self.set.read_pods(&known).await? };
         let is_volume_deleted = self.is_only_volume_deleted(&pods).await?;
 
@@ -70,6 +73,7 @@ impl Observer<'_> {
                 unused_by: pod.and_then(|pod| unused_by(pod, &pods, &api_servers)),
                 ephemeral: is_volume_deleted
                     || pod.is_some_and(|pod| is_ephemeral(pod, &member.volume.data())),
+                needs_volume: self.volumes.replaced_claim(&desired.name).is_some(),
                 crashed_recently: crashed.contains(&desired.name),
             });
         }

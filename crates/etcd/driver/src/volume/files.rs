@@ -358,6 +358,12 @@ impl VolumeFiles {
         Some(volume.blocks_available().saturating_mul(volume.fragment_size()))
     }
 
+    /// The size of the file system, or `None` if it does not report one.
+    pub(crate) fn total_bytes(&self) -> Option<u64> {
+        let volume = nix::sys::statvfs::statvfs(&self.root).ok()?;
+        Some(volume.blocks().saturating_mul(volume.fragment_size())).filter(|total| *total > 0)
+    }
+
     /// Parses the file `name`. Returns `None` if it does not exist.
     pub(crate) fn json<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<Option<T>, VolumeError> {
         let Some(bytes) = self.small_file(name)? else { return Ok(None) };

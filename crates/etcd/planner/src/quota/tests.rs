@@ -77,3 +77,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_higher_quota_waits_for_its_volume_and_a_valid_one_never_does() {
+    let quota = |wanted: u64, total: u64, database: u64| {
+        quota_for_volume(wanted << 20, total << 20, database << 20) >> 20
+    };
+
+    assert_eq!(quota(8192, 2048, 200), 1638);
+    assert_eq!(quota(8192, 2048, 1630), 1793, "the database must still fit");
+    assert_eq!(quota(8192, 32_000, 200), 8192);
+    // These are the chart's largest quotas for claims of 500Mi, 1Gi and 10Gi, with XFS's log of 64 MiB.
+    assert_eq!([quota(100, 436, 0), quota(624, 960, 0), quota(8192, 10_176, 0)], [100, 624, 8192]);
+}

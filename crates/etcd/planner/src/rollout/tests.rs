@@ -20,6 +20,7 @@ fn healthy(name: &str, revision: &str) -> RolloutMember {
         serves: true,
         unused_by: None,
         ephemeral: false,
+        needs_volume: false,
         crashed_recently: false,
     }
 }
@@ -45,6 +46,44 @@ fn after_settling(view: &RolloutView) -> (String, Option<(String, EvictionReason
     );
     let then = planner.plan(view, SETTLE);
     (then.status.unwrap_or_default(), then.evict.map(|target| (target.name, target.reason)))
+}
+
+#[test]
+fn volumes_are_replaced_one_at_a_time_and_never_the_last_copy() {
+    let needs_volume = |name| RolloutMember { needs_volume: true, ..healthy(name, "new") };
+    let next = |members: &[RolloutMember]| after_settling(&view("a", members)).1.map(|(name, _)| name);
+    let joining = RolloutMember { votes: false, serves: false, ..healthy("c", "new") };
+
+    assert_eq!(next(&["a", "b", "c"].map(needs_volume)).as_deref(), Some("c"));
+    assert_eq!(next(&[needs_volume("a"), needs_volume("b"), joining]), None);
+    assert_eq!(next(&[needs_volume("a"), healthy("b", "new"), healthy("c", "new")]).as_deref(), Some("a"));
+
+    let alone = RolloutPlanner::new(SETTLE).plan(&view("a", &[needs_volume("a")]), SETTLE);
+    assert_eq!(alone.evict, None);
+}
+
+#[test]
+fn a_joining_member_keeps_its_volume_until_the_others_are_a_quorum_of_all_members() {
+    let joining =
+        |name, revision| RolloutMember { votes: false, needs_volume: true, ..healthy(name, revision) };
+    let plan = |members: &[RolloutMember], voters| {
+        let (mut planner, view) = (RolloutPlanner::new(SETTLE), RolloutView { voters, ..view("a", members) });
+        planner.plan(&view, Duration::ZERO);
+        let plan = planner.plan(&view, SETTLE);
+        assert!(plan.status.is_some(), "the leader must keep looking");
+        (plan.evict.map(|target| target.name), plan.replaces_volume)
+    };
+
+    // If "c" became a voter and lost its volume, "a" would be left without a quorum.
+    assert_eq!(plan(&[healthy("a", "new"), joining("b", "new"), joining("c", "new")], 1), (None, false));
+    assert_eq!(
+        plan(&[healthy("a", "new"), joining("b", "old"), joining("c", "new")], 1),
+        (Some("b".into()), false)
+    );
+    assert_eq!(
+        plan(&[healthy("a", "new"), healthy("b", "new"), joining("c", "new")], 2),
+        (Some("c".into()), true)
+    );
 }
 
 #[test]
@@ -297,6 +336,7 @@ impl World {
         let member = |(number, real): (usize, &Real)| RolloutMember {
             unused_by: None,
             ephemeral: false,
+            needs_volume: false,
             crashed_recently: real
                 .pod
                 .as_ref()

@@ -1,0 +1,1 @@
+# The chart's defaults. See docs/capacity.md#choose-a-size.

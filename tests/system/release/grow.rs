@@ -1,0 +1,32 @@
+//! A small control plane gets the default size in one change, and fails no write.
+
+use management_cluster::ManagementCluster;
+use test_harness::hosted::csi::{Csi, EXPANDABLE};
+use test_harness::hosted::{Helm, Release, chart, helm_binary};
+
+use super::installations::{SMALL_PODS, new_tenant, with_small};
+use crate::hosted::etcd::volumes::{quotas, volumes, while_writing};
+
+pub(super) async fn from_small_to_default(cluster: &ManagementCluster) {
+    let _csi = Csi::start(cluster).await;
+    let tenant = new_tenant(cluster).await;
+    let helm = Helm::new(helm_binary(), tenant.kubeconfig());
+    // The driver runs on one node.
+    let storage = format!("--set=etcd.storage.className={EXPANDABLE},etcd.pod.spreadOverNodes=None");
+
+    with_small(cluster, &tenant, &[&storage], SMALL_PODS, async |plane| {
+        while_writing(plane, async {
+            Release::new(&tenant, &helm, "demo", &[&storage]).upgrade(&chart(), &[]).await;
+            plane.release.wait().await.unwrap();
+        })
+        .await;
+        assert_eq!(
+            (volumes(&tenant).await, quotas(plane).await),
+            (vec!["expandable/10Gi".into(); 3], vec![1024; 3])
+        );
+    })
+    .await;
+
+    // The kubelet needs the driver to remove the Pods.
+    tenant.delete().await;
+}
