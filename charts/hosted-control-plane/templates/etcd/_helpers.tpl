@@ -23,6 +23,11 @@
   {{- list "replace-volumes" .Values.etcd.storage.className .Values.etcd.storage.size | compact | join "/" }}
 {{- end }}
 
+{{/* "true" if acceptedChanges has that entry, or nothing. Argument: context. */}}
+{{- define "pilothouse.replacesVolumes" }}
+  {{- include "pilothouse.isAccepted" (dict "root" . "entry" (include "pilothouse.storageConsent" .)) }}
+{{- end }}
+
 {{/* The end of the preflight Job's name, or nothing if the release has no such Job. A Job's template is
      immutable, so the name has its hash. Argument: context. */}}
 {{- define "pilothouse.preflightSuffix" }}

@@ -48,7 +48,7 @@ rules:
     resources: [jobs]
     verbs: [get]
   {{- $replacesLostVolumes := include "pilothouse.seconds" .Values.etcd.lostVolumeTimeout | int }}
-  {{- $replacesVolumes := has (include "pilothouse.storageConsent" .) (.Values.acceptedChanges | default list) }}
+  {{- $replacesVolumes := include "pilothouse.replacesVolumes" . }}
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     resourceNames:

@@ -99,9 +99,8 @@ metadata:
     {{- /* The leader checks the version before an eviction, and an image digest does not name it. */}}
     pilothouse.io/etcd-version: {{ include "pilothouse.etcdVersion" . | quote }}
     {{- /* The leader replaces a volume that does not fit the claim template only with this consent. */}}
-    {{- $consent := include "pilothouse.storageConsent" . }}
-    pilothouse.io/storage-consent: {{ quote $consent }}
-    pilothouse.io/storage-accepted: {{ has $consent (.Values.acceptedChanges | default list) | quote }}
+    pilothouse.io/storage-consent: {{ include "pilothouse.storageConsent" . | quote }}
+    pilothouse.io/storage-accepted: {{ include "pilothouse.replacesVolumes" . | default "false" | quote }}
     {{- with include "pilothouse.preflightSuffix" . }}
     pilothouse.io/preflight-job: {{ $release }}-{{ . }}
     {{- end }}

@@ -6,13 +6,12 @@
 {{- $statefulSet := printf "%s-etcd" $release }}
 {{- $component := dict "root" $ "name" "etcd-storage" }}
 
-{{- $consent := include "pilothouse.storageConsent" . }}
 {{- $arguments := list "replace-claim-template" $statefulSet (print "--size=" $storage.size) }}
 {{- with $storage.className }}
   {{- $arguments = append $arguments (print "--class=" .) }}
 {{- end }}
-{{- $arguments = append $arguments (print "--consent-entry=" $consent) }}
-{{- if has $consent (.Values.acceptedChanges | default list) }}
+{{- $arguments = append $arguments (print "--consent-entry=" (include "pilothouse.storageConsent" .)) }}
+{{- if include "pilothouse.replacesVolumes" . }}
   {{- $arguments = append $arguments "--has-consent" }}
 {{- end }}
 

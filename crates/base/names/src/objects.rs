@@ -24,6 +24,11 @@ pub const BACKUP_CHECK_PROBLEM_KEY: &str = "problem";
 /// The key of the kubeconfig in its Secret, as Cluster API expects it.
 pub const KUBECONFIG_KEY: &str = "value";
 
+/// Returns the name of the volume claim of the etcd Pod `member`.
+pub fn claim_of(member: &str) -> String {
+    format!("data-{member}")
+}
+
 /// The names of one release's objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReleaseObjects {

@@ -209,7 +209,7 @@ impl Absent {
     }
 
     async fn delete_claim_and_evict(&self, api: &ManagementApi, pod: Pod) -> Result<(), ManagementError> {
-        let claim = format!("data-{}", self.name);
+        let claim = base_names::objects::claim_of(&self.name);
         delete_claim(api, &claim).await?;
         // The evidence was about the old volume, and must not count against the new one.
         self.evidence.replace(VolumeEvidence::default());

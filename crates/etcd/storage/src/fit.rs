@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use base_names::objects::claim_of;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -141,7 +142,7 @@ impl Template {
     /// Returns the name of each desired member, and that of its claim.
     pub fn claims(&self) -> impl Iterator<Item = (String, String)> {
         let members = self.ordinals.clone().map(|ordinal| format!("{}-{ordinal}", self.set));
-        members.map(|member| (member.clone(), format!("data-{member}")))
+        members.map(|member| (member.clone(), claim_of(&member)))
     }
 
     /// Decides what `claim` needs.

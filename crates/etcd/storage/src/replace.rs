@@ -2,14 +2,14 @@
 //!
 //! If this process is killed while the StatefulSet is missing, Helm, Argo CD or Flux creates it.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
+use base_names::objects::claim_of;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt as _;
 use kube::core::NamespaceResourceScope;
-use kube::{Resource, ResourceExt as _};
 use net::management_api::{
     ManagementApi, ManagementError, create_only, delete_pod, delete_unchanged, delete_without_dependents,
     find, merge_patch,
@@ -55,9 +55,9 @@ pub enum ReplaceError {
     /// The manifest is missing or damaged.
     #[error("ConfigMap {0} has no StatefulSet; sync again, and then delete this Job so that it runs again")]
     NoManifest(String),
-    /// The management cluster has rejected the new StatefulSet, so the old one is back.
-    #[error("the management cluster rejects etcd.storage, and etcd keeps its old values")]
-    Rejected(#[source] ManagementError),
+    /// The new StatefulSet could not be created, so the old one is back.
+    #[error("StatefulSet {0} keeps its old values; correct the following cause, and apply the values again")]
+    NotCreated(String, #[source] ManagementError),
 }
 
 /// A StatefulSet with every field, also those of newer Kubernetes versions.
@@ -70,31 +70,23 @@ pub(crate) struct WholeSet {
     pub(crate) spec: Value,
 }
 
-impl Resource for WholeSet {
-    type DynamicType = ();
+impl k8s_openapi::Resource for WholeSet {
+    const API_VERSION: &'static str = StatefulSet::API_VERSION;
+    const GROUP: &'static str = StatefulSet::GROUP;
+    const KIND: &'static str = StatefulSet::KIND;
+    const VERSION: &'static str = StatefulSet::VERSION;
+    const URL_PATH_SEGMENT: &'static str = StatefulSet::URL_PATH_SEGMENT;
     type Scope = NamespaceResourceScope;
+}
 
-    fn kind((): &()) -> Cow<'_, str> {
-        StatefulSet::kind(&())
-    }
+impl k8s_openapi::Metadata for WholeSet {
+    type Ty = ObjectMeta;
 
-    fn group((): &()) -> Cow<'_, str> {
-        StatefulSet::group(&())
-    }
-
-    fn version((): &()) -> Cow<'_, str> {
-        StatefulSet::version(&())
-    }
-
-    fn plural((): &()) -> Cow<'_, str> {
-        StatefulSet::plural(&())
-    }
-
-    fn meta(&self) -> &ObjectMeta {
+    fn metadata(&self) -> &ObjectMeta {
         &self.metadata
     }
 
-    fn meta_mut(&mut self) -> &mut ObjectMeta {
+    fn metadata_mut(&mut self) -> &mut ObjectMeta {
         &mut self.metadata
     }
 }
@@ -168,20 +160,27 @@ pub async fn replace_template(api: &ManagementApi, request: &Request) -> Result<
     };
 
     delete_without_dependents(api, &old).await?;
-    while find::<WholeSet>(api, name).await?.is_some_and(|found| found.uid() == old.uid()) {
+    // From here on, a failed read must not end this process, or the StatefulSet would stay deleted.
+    while !is_gone(api, &old).await {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 
     // Without the StatefulSet, nothing makes these claims again from the old template. An error must not
     // keep the StatefulSet from coming back.
     let cleaned = Box::pin(delete_unbound_claims(api, request)).await;
-    if let Err(error) = Box::pin(create(api, &old, &updated.with_storage(&old_storage, request))).await {
-        Box::pin(create(api, &old, &old.copy())).await?;
-        return Err(ReplaceError::Rejected(error));
-    }
+    Box::pin(put_in_place(api, &old, &updated.with_storage(&old_storage, request))).await?;
 
     tracing::info!(stateful_set = name, size = request.storage.size, "replaced the claim template");
     Ok(cleaned?)
+}
+
+async fn is_gone(api: &ManagementApi, old: &WholeSet) -> bool {
+    let found = find::<WholeSet>(api, &old.name_any()).await;
+    found.is_ok_and(|found| found.is_none_or(|set| set.uid() != old.uid()))
+}
+
+async fn is_known_to_exist(api: &ManagementApi, name: &str) -> bool {
+    matches!(find::<WholeSet>(api, name).await, Ok(Some(_)))
 }
 
 async fn read_manifest(api: &ManagementApi, name: &str) -> Result<WholeSet, ReplaceError> {
@@ -190,28 +189,40 @@ async fn read_manifest(api: &ManagementApi, name: &str) -> Result<WholeSet, Repl
     manifest.filter(|set| set.storage().is_some()).ok_or_else(|| ReplaceError::NoManifest(name.to_owned()))
 }
 
-/// Creates `new` with the field managers of `old`, so that the next apply has no conflict.
-async fn create(api: &ManagementApi, old: &WholeSet, new: &WholeSet) -> Result<(), ManagementError> {
+/// Creates `new` in place of the deleted `old`. If that fails, `old` comes back.
+async fn put_in_place(api: &ManagementApi, old: &WholeSet, new: &WholeSet) -> Result<(), ReplaceError> {
     let name = old.name_any();
     // A GitOps tool may have been faster. Its object is the newer one, and lacks only the history of the class.
-    if find::<WholeSet>(api, &name).await?.is_some() {
+    if is_known_to_exist(api, &name).await {
         let [earlier, changed] = [EARLIER_CLASSES, CLASS_CHANGED].map(|key| new.annotations().get(key));
         let history =
             json!({"metadata": {"annotations": {EARLIER_CLASSES: earlier, CLASS_CHANGED: changed}}});
-        return merge_patch::<WholeSet>(api, &name, None, &history).await.map(drop);
+        merge_patch::<WholeSet>(api, &name, None, &history).await?;
+        return Ok(());
     }
 
+    let Err(error) = Box::pin(create(api, old, new)).await else { return Ok(()) };
+    // The object exists if only the response or the field managers were lost.
+    if is_known_to_exist(api, &name).await {
+        return Err(error.into());
+    }
+    Box::pin(create(api, old, &old.copy())).await?;
+    Err(ReplaceError::NotCreated(name, error))
+}
+
+/// Creates `new` with the field managers of `old`, so that the next apply has no conflict.
+async fn create(api: &ManagementApi, old: &WholeSet, new: &WholeSet) -> Result<(), ManagementError> {
     // The tool's own name is right even if this process is killed before the next request.
     create_only(api, manager_of(&old.metadata, "volumeClaimTemplates").unwrap_or("helm"), new).await?;
     let managers = json!({"metadata": {"managedFields": old.managed_fields()}});
-    merge_patch::<WholeSet>(api, &name, None, &managers).await.map(drop)
+    merge_patch::<WholeSet>(api, &old.name_any(), None, &managers).await.map(drop)
 }
 
 /// Deletes the claims that still wait for a volume of another size or class, and their pending Pods.
 async fn delete_unbound_claims(api: &ManagementApi, request: &Request) -> Result<(), ManagementError> {
     for ordinal in 0..MAX_MEMBERS {
         let member = format!("{}-{ordinal}", request.stateful_set);
-        let claim = find::<PersistentVolumeClaim>(api, &format!("data-{member}")).await?;
+        let claim = find::<PersistentVolumeClaim>(api, &claim_of(&member)).await?;
         let Some(claim) = claim.filter(|claim| request.storage.replaces_unbound(claim)) else { continue };
 
         // The claim stays if it has got a volume meanwhile.

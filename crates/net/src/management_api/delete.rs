@@ -1,5 +1,6 @@
 //! Deletion of Pods, volume claims and workloads.
 
+use base_names::objects::claim_of;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
@@ -12,10 +13,10 @@ pub async fn delete_claim(api: &ManagementApi, name: &str) -> Result<(), Managem
     delete::<PersistentVolumeClaim>(api, name, &DeleteParams::default()).await
 }
 
-/// Returns whether the claim `data-POD` of an etcd Pod is being deleted. Kubernetes completes the
+/// Returns whether the claim of an etcd Pod is being deleted. Kubernetes completes the
 /// deletion as soon as the Pod is gone.
 pub async fn is_claim_terminating(api: &ManagementApi, pod: &str) -> Result<bool, ManagementError> {
-    let claim = find::<PersistentVolumeClaim>(api, &format!("data-{pod}")).await?;
+    let claim = find::<PersistentVolumeClaim>(api, &claim_of(pod)).await?;
     Ok(claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some()))
 }
 
