@@ -55,7 +55,7 @@ enum Command {
     Idle,
     /// Measure how long a write takes to reach the backup
     Backup,
-    /// Measure how long a restore stops writes
+    /// Measure a restore of the whole cluster, and of one namespace
     Restore,
     /// Measure a write to a hibernating control plane
     Wake,

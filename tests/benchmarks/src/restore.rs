@@ -1,6 +1,9 @@
-//! Measures how long `pilothouse restore` stops the writes to a default release.
+//! Measures `pilothouse restore` in a default release: of the whole cluster, and of one namespace.
+
+mod namespace;
 
 use std::io::Read as _;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result, ensure};
@@ -18,13 +21,15 @@ use crate::side::{DEFAULT_PODS, Kind, TIMEOUT};
 use crate::timeout::run_for_about;
 
 const SIZE_MIB: usize = 100;
+/// Only the restore of a namespace is measured at this size too.
+const LARGE_SIZE_MIB: usize = 400;
 const OBJECT_KIB: usize = 64;
 /// A request to a stopped API server must not hide the start of the next one for long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) async fn run() -> Result<()> {
-    run_for_about(5, Box::pin(measure())).await
+    run_for_about(15, Box::pin(measure())).await
 }
 
 async fn measure() -> Result<()> {
@@ -35,7 +40,7 @@ async fn measure() -> Result<()> {
     store.create_secrets(&tenant).await;
 
     let (helm, backup) = (Helm::new(helm_binary(), tenant.kubeconfig()), store.backup_values());
-    let values = backup.iter().map(String::as_str).chain(["--set=etcd.storage.size=2Gi,etcd.quota=800Mi"]);
+    let values = backup.iter().map(String::as_str).chain(["--set=etcd.storage.size=4Gi,etcd.quota=1200Mi"]);
     let release = Release::new(&tenant, &helm, "demo", &values.collect::<Vec<_>>());
     release.install().await;
     release.wait().await.map_err(Error::msg)?;
@@ -46,9 +51,10 @@ async fn measure() -> Result<()> {
     let endpoint = plane.api_address().await.and_then(|it| it.reach()).map_err(Error::msg)?;
     let mut configuration = hosted.configuration().await;
     configuration.cluster_url = format!("https://{}", endpoint.socket).parse()?;
-    let maps = Api::namespaced(Client::try_from(configuration)?, "default");
+    let client = Client::try_from(configuration)?;
+    let maps = Api::namespaced(client.clone(), "default");
 
-    fill(&maps).await?;
+    fill(&maps, 0..SIZE_MIB).await?;
     Move::command(&tenant, &release, "backup create").await;
 
     let mut results = Results::of_this_run();
@@ -67,6 +73,11 @@ async fn measure() -> Result<()> {
         ensure!(maps.get_opt(&mistake.name_any()).await?.is_none(), "the restore has kept a later write");
         release.wait().await.map_err(Error::msg)?;
     }
+
+    let shop = namespace::Shop::create(&plane, &client, &store).await?;
+    shop.measure(SIZE_MIB, &mut results).await?;
+    fill(&maps, SIZE_MIB..LARGE_SIZE_MIB).await?;
+    shop.measure(LARGE_SIZE_MIB, &mut results).await?;
     results.publish("restore")
 }
 
@@ -99,24 +110,26 @@ async fn write(maps: &Api<ConfigMap>) -> Result<ConfigMap> {
     Ok(timeout(WRITE_TIMEOUT, maps.create(&PostParams::default(), &map)).await??)
 }
 
-/// Stores random bytes, which the backup cannot compress.
-async fn fill(maps: &Api<ConfigMap>) -> Result<()> {
+/// Grows the data from one size in MiB to another, with random bytes that the backup cannot compress.
+async fn fill(maps: &Api<ConfigMap>, sizes: Range<usize>) -> Result<()> {
     let mut random = std::fs::File::open("/dev/urandom")?;
-    for number in 0..SIZE_MIB * 1024 / OBJECT_KIB {
+    for number in sizes.start * 1024 / OBJECT_KIB..sizes.end * 1024 / OBJECT_KIB {
         let mut bytes = vec![0; OBJECT_KIB * 1024];
         random.read_exact(&mut bytes)?;
         let metadata = ObjectMeta { name: Some(format!("data-{number}")), ..ObjectMeta::default() };
         let binary_data = Some([("data".to_owned(), ByteString(bytes))].into());
-        let map = ConfigMap { metadata, binary_data, ..ConfigMap::default() };
-
-        // A GOAWAY can fail a request, even one that was applied.
-        eventually("the object is stored", TIMEOUT, async || {
-            match maps.create(&PostParams::default(), &map).await {
-                Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
-                other => other.map(drop),
-            }
-        })
-        .await;
+        store(maps, &ConfigMap { metadata, binary_data, ..ConfigMap::default() }).await;
     }
     Ok(())
+}
+
+/// Creates `map`. A GOAWAY can fail a request, even one that was applied.
+async fn store(maps: &Api<ConfigMap>, map: &ConfigMap) {
+    eventually("the object is stored", TIMEOUT, async || {
+        match maps.create(&PostParams::default(), map).await {
+            Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
+            other => other.map(drop),
+        }
+    })
+    .await;
 }

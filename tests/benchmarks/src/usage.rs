@@ -37,7 +37,8 @@ pub(crate) async fn during(pids: &[u32], work: impl Future<Output = ()>) -> Resu
     })
 }
 
-fn memory(pid: u32) -> Result<f64> {
+/// Returns the memory of a process in MiB.
+pub(crate) fn memory(pid: u32) -> Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let lines = status.lines().filter(|line| OWN_PAGES.iter().any(|name| line.starts_with(name)));
     let kilobytes: f64 = lines.filter_map(|line| line.split_whitespace().nth(1)?.parse::<f64>().ok()).sum();

@@ -48,7 +48,16 @@ impl Move {
 
     /// Runs `pilothouse COMMAND` for a release as its tenant, and returns the standard output.
     pub async fn command(tenant: &Tenant, release: &Release<'_>, command: &str) -> String {
-        let spawn = Spawn::new(binary("pilothouse"))
+        let ran = Box::pin(capture(&Self::spawn(tenant, release, command), WORKER_TIMEOUT)).await.unwrap();
+        let (output, errors) = (String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
+        assert_eq!(ran.exit, ChildExit::Exited(0), "pilothouse {command}: {output}{errors}");
+        output.into_owned()
+    }
+
+    /// Returns the process of [`Self::command`] without starting it.
+    #[must_use]
+    pub fn spawn(tenant: &Tenant, release: &Release<'_>, command: &str) -> Spawn {
+        Spawn::new(binary("pilothouse"))
             .arguments(command.split(' '))
             .arguments([
                 "--release",
@@ -59,11 +68,7 @@ impl Move {
                 "--kubeconfig",
             ])
             .arguments([tenant.kubeconfig()])
-            .allow_any_thread();
-        let ran = Box::pin(capture(&spawn, WORKER_TIMEOUT)).await.unwrap();
-        let (output, errors) = (String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
-        assert_eq!(ran.exit, ChildExit::Exited(0), "pilothouse {command}: {output}{errors}");
-        output.into_owned()
+            .allow_any_thread()
     }
 
     /// Writes the operator's identity to a file, and returns its path.
