@@ -1,8 +1,9 @@
-//! Polling for conditions with progress reports, and exponential backoff.
+//! Polling for conditions with progress reports, background jobs, and exponential backoff.
 //!
 //! A [`Condition`] describes what it waits for and what it last observed. [`wait_for`] polls it
 //! without a deadline. Wrap the call in `tokio::time::timeout` to add one.
 
+pub mod job;
 mod retry;
 mod tick;
 mod wait;

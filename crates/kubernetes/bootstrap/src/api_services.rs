@@ -1,8 +1,7 @@
 //! Reports aggregated APIs that are unavailable. Kubernetes then cannot finish deleting a namespace.
 
-use std::time::Duration;
-
 use base_status::StatusRegistry;
+use base_wait::job::{self, Next, ROUTINE};
 use base_wait::next_tick;
 use kube::Client;
 use kube::api::ListParams;
@@ -18,19 +17,20 @@ const SELECTOR: &str = "!kube-aggregator.kubernetes.io/automanaged";
 const FIELDS: [&str; 3] = ["metadata.name", "status.conditions.type", "status.conditions.status"];
 /// Memory for the [`FIELDS`] of one object.
 const MAX_SERVICE_BYTES: usize = 8192;
-const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs forever. The future can be dropped at any time.
 pub(crate) async fn run(server: &str, identity: &TlsFiles, registry: &StatusRegistry) {
-    loop {
-        next_tick(INTERVAL).await;
+    next_tick(ROUTINE).await;
+    job::repeat(async || {
         // Other checks report a failure of the API itself.
         if let Ok(client) = kubernetes_client(server, None, identity)
-            && let Ok(Ok(names)) = timeout(INTERVAL, unavailable(&client)).await
+            && let Ok(Ok(names)) = timeout(ROUTINE, unavailable(&client)).await
         {
             checks::API_SERVICES.report(registry, &describe(&names));
         }
-    }
+        Next::Tick(ROUTINE)
+    })
+    .await;
 }
 
 /// Returns the names of the unavailable aggregated APIs. Reads only one page, because a tenant can

@@ -4,10 +4,11 @@
 mod plan;
 
 use std::cell::{Cell, RefCell};
+use std::future::pending;
 use std::time::Duration;
 
 use base_names::ReleaseObjects;
-use base_wait::Backoff;
+use base_wait::job::{self, Job, Next, RESYNC, RETRY, TICK};
 use futures_util::future::join_all;
 use http::Method;
 use k8s_openapi::api::core::v1::Secret;
@@ -28,11 +29,6 @@ use crate::reconcile::FIELD_MANAGER;
 const CLUSTER_ROLE_BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
 const ROLE_BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/rolebindings";
 const ROUND_TIMEOUT: Duration = Duration::from_secs(60);
-/// Ends a watch whose server has died.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
-/// Limits the load if another controller fights back.
-const MIN_PAUSE: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// Memory for the fields of one binding. Ours have a single subject.
 const MAX_BINDING_BYTES: usize = 16 * 1024;
 
@@ -42,6 +38,69 @@ pub(crate) struct ClientBindings<'a> {
     secrets: RefCell<Secrets>,
     changed: Notify,
     is_pending: Cell<bool>,
+}
+
+/// The job that maintains the bindings.
+struct Rounds<'a> {
+    bindings: &'a ClientBindings<'a>,
+    awaited: Awaited,
+}
+
+/// What starts the next round early. A change of the Secrets always does.
+enum Awaited {
+    /// Nothing else.
+    Secrets,
+    /// The API is up. An install waits for the bindings, and must not wait for a backoff too.
+    Api,
+    /// A binding changes after these versions, or its watch ends.
+    Drift(Client, ListVersions),
+}
+
+impl Job for Rounds<'_> {
+    async fn pass(&mut self) -> Next {
+        let bindings = self.bindings;
+        let round = timeout(ROUND_TIMEOUT, bindings.round()).await.unwrap_or(Err(RoundError::Timeout));
+
+        // The main loop reports API servers that are starting or down.
+        let api_is_up = bindings.support.registry.summary().is_responsive();
+        if round.is_ok() || api_is_up {
+            bindings.report(round.as_ref().err().map(|error| Failure::of(error)));
+        }
+
+        let Ok((client, versions)) = round else {
+            self.awaited = if api_is_up { Awaited::Secrets } else { Awaited::Api };
+            return Next::Retry(RETRY);
+        };
+        self.awaited = Awaited::Drift(client, versions);
+        // This ends a watch whose server has died, and so bounds how long a tenant's edit can last.
+        Next::After(RESYNC / 2)
+    }
+
+    async fn woken(&mut self) {
+        tokio::select! {
+            () = self.bindings.changed.notified() => {}
+            () = self.awaited.happens(self.bindings.support) => {}
+        }
+    }
+}
+
+impl Awaited {
+    async fn happens(&self, support: &NodeSupport) {
+        match self {
+            Self::Secrets => pending().await,
+            Self::Api => support.until_api_is_up().await,
+            Self::Drift(client, versions) => {
+                let drift =
+                    |path, version| next_change(client, path, WatchParams::default().labels(LABEL), version);
+                tokio::select! {
+                    _ = drift(CLUSTER_ROLE_BINDINGS, versions.cluster_role_bindings.as_str()) => {}
+                    _ = drift(ROLE_BINDINGS, versions.role_bindings.as_str()) => {}
+                }
+                // This limits the load if another controller fights back.
+                sleep(TICK).await;
+            }
+        }
+    }
 }
 
 impl<'a> ClientBindings<'a> {
@@ -98,43 +157,8 @@ impl<'a> ClientBindings<'a> {
 
     /// Maintains the bindings of a release. It also runs without clients, to revoke the last one.
     pub(crate) async fn run(&self) {
-        if self.support.release.is_none() {
-            return;
-        }
-
-        let mut backoff = Backoff::new(MIN_PAUSE, MAX_BACKOFF);
-        loop {
-            let round = timeout(ROUND_TIMEOUT, self.round()).await.unwrap_or(Err(RoundError::Timeout));
-
-            // The main loop reports API servers that are starting or down.
-            let api_is_up = self.support.registry.summary().is_responsive();
-            if round.is_ok() || api_is_up {
-                self.report(round.as_ref().err().map(|error| Failure::of(error)));
-            }
-
-            let Ok((client, versions)) = round else {
-                // Retry as soon as the API is up. An install waits for the bindings, and the backoff
-                // grows to 16 s while the API starts.
-                tokio::select! {
-                    () = sleep(backoff.next_delay()) => {}
-                    () = self.changed.notified() => {}
-                    () = self.support.until_api_is_up(), if !api_is_up => backoff.reset(),
-                }
-                continue;
-            };
-
-            // Wait for a change in either list. A watch that fails or ends also starts a new round.
-            backoff.reset();
-            let drift =
-                |path, version| next_change(&client, path, WatchParams::default().labels(LABEL), version);
-            tokio::select! {
-                _ = drift(CLUSTER_ROLE_BINDINGS, versions.cluster_role_bindings.as_str()) => {
-                    sleep(MIN_PAUSE).await;
-                }
-                _ = drift(ROLE_BINDINGS, versions.role_bindings.as_str()) => sleep(MIN_PAUSE).await,
-                () = self.changed.notified() => {}
-                () = sleep(RESYNC_INTERVAL) => {}
-            }
+        if self.support.release.is_some() {
+            job::run(Rounds { bindings: self, awaited: Awaited::Secrets }).await;
         }
     }
 

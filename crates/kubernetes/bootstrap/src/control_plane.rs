@@ -1,14 +1,16 @@
-//! The reconcile loop. It retries forever and reports its state in the status registry.
+//! The job that reconciles the control plane's own objects. It retries forever and reports its state in the status registry.
 
 pub(crate) mod objects;
 
 use std::cell::RefCell;
+use std::future::pending;
 use std::time::Duration;
 
 use base_fs::FileChanges;
 use base_names::files;
 use base_status::{ProbeOutcome, SLOW_INTERVAL, State};
 use base_wait::Backoff;
+use base_wait::job::{self, Job, Next, SOON, TICK};
 use net::failure::Failure;
 use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 use supervisor_runtime::Context;
@@ -22,8 +24,6 @@ use crate::rbac::components;
 use crate::reconcile::drift::Drift;
 use crate::reconcile::{Outcome, Reconciler};
 
-/// The shortest pause after a successful round. Drift is repaired within this time.
-const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 /// Pauses after failed rounds, before jitter. They grow slowly, because the usual cause is an API
 /// server that is starting. When many start at once that takes minutes, and each round costs DNS
 /// lookups and a new client.
@@ -41,8 +41,6 @@ const READY_FOR: Duration = Duration::from_secs(30);
 const DENIAL_PATIENCE: Duration = Duration::from_secs(10);
 /// If /readyz takes longer, a write may have failed because the API server is slow.
 const SLOW_AFTER: Duration = Duration::from_millis(800);
-/// How often readiness is reported. The status registry treats readiness as stale after 2 s.
-const READINESS_INTERVAL: Duration = Duration::from_secs(1);
 const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilothouse:cluster-admins; check \
                          for a mutating admission webhook or policy that changes it";
 
@@ -52,9 +50,9 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
     let recent = RefCell::new(RecentRounds {
         last_good: None,
         denied_since: None,
-        error: "the first round has not finished".to_owned(),
+        error: Some("the first round has not finished".to_owned()),
     });
-    let mut rounds = Rounds {
+    let rounds = Rounds {
         reconciler,
         source,
         context,
@@ -63,18 +61,20 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
         file_changes: FileChanges::default(),
         published_number: None,
         bound_number: None,
+        applied: None,
     };
 
     let reporting = async {
+        // The status registry treats readiness as stale after 2 s.
         loop {
             context.registry.readiness(recent.borrow().readiness());
-            context.registry.next_check(READINESS_INTERVAL).await;
+            context.registry.next_check(TICK).await;
         }
     };
-    tokio::join!(rounds.run(), reporting, source.watch());
+    tokio::join!(job::run(rounds), reporting, source.watch());
 }
 
-/// The state of the reconcile loop.
+/// The job, and what its earlier rounds have found.
 struct Rounds<'a> {
     reconciler: &'a Reconciler,
     source: &'a EndpointSource,
@@ -86,45 +86,59 @@ struct Rounds<'a> {
     published_number: Option<u64>,
     /// The number whose binding was last confirmed.
     bound_number: Option<u64>,
+    /// The last round, if it has succeeded.
+    applied: Option<Applied>,
+}
+
+/// A successful round.
+struct Applied {
+    drift: Drift,
+    inputs: HostedObjects,
+    outcomes: Vec<Outcome>,
+}
+
+impl Job for Rounds<'_> {
+    async fn pass(&mut self) -> Next {
+        let (addresses, inputs) = self.refresh_inputs().await;
+        let objects = inputs.desired();
+        let drift = Drift::from_now(self.reconciler, &objects).await;
+        let outcomes = self.reconciler.round(&objects).await;
+        self.confirm_admin_binding(inputs.admin_kubeconfig).await;
+
+        let is_unbound = self.is_binding_behind(inputs.admin_kubeconfig);
+        let lacks_number = inputs.admin_kubeconfig.is_none() && self.context.authority.is_some();
+        let has_inputs = addresses.is_ok() && !lacks_number;
+        let responded = match &outcomes {
+            Ok(_) => true,
+            Err(error) => error.is_rejection(),
+        };
+
+        let failure = match (outcomes, addresses) {
+            (Err(error), _) => short_failure(&error),
+            (Ok(_), _) if is_unbound => Failure::new(NOT_BOUND),
+            // The authority can issue certificates before it publishes the number. Without the
+            // number, the binding is neither created nor repaired, so administrators may get 403.
+            (Ok(_), _) if lacks_number => self.missing_number(),
+            (Ok(_), Err(lacking)) => Failure::of(&lacking),
+            (Ok(outcomes), Ok(_)) => {
+                self.report_success(&outcomes);
+                self.pauses.has_succeeded = true;
+                self.applied = Some(Applied { drift, inputs, outcomes });
+                return Next::Idle;
+            }
+        };
+
+        self.report_failure(&failure, has_inputs).await;
+        Next::After(self.pauses.next(responded))
+    }
+
+    async fn woken(&mut self) {
+        let Some(Applied { drift, inputs, outcomes }) = self.applied.take() else { return pending().await };
+        self.until_change(drift, &inputs, &outcomes).await;
+    }
 }
 
 impl Rounds<'_> {
-    async fn run(&mut self) {
-        loop {
-            let (addresses, inputs) = self.refresh_inputs().await;
-            let objects = inputs.desired();
-            let drift = Drift::from_now(self.reconciler, &objects).await;
-            let outcomes = self.reconciler.round(&objects).await;
-            self.confirm_admin_binding(inputs.admin_kubeconfig).await;
-
-            let is_unbound = self.is_binding_behind(inputs.admin_kubeconfig);
-            let lacks_number = inputs.admin_kubeconfig.is_none() && self.context.authority.is_some();
-            let has_inputs = addresses.is_ok() && !lacks_number;
-            let responded = match &outcomes {
-                Ok(_) => true,
-                Err(error) => error.is_rejection(),
-            };
-
-            let failure = match (outcomes, addresses) {
-                (Err(error), _) => short_failure(&error),
-                (Ok(_), _) if is_unbound => Failure::new(NOT_BOUND),
-                // The authority can issue certificates before it publishes the number. Without the
-                // number, the binding is neither created nor repaired, so administrators may get 403.
-                (Ok(_), _) if lacks_number => self.missing_number(),
-                (Ok(_), Err(lacking)) => Failure::of(&lacking),
-                (Ok(outcomes), Ok(_)) => {
-                    self.report_success(&outcomes);
-                    self.pauses.has_succeeded = true;
-                    self.until_change(drift, &inputs, &outcomes).await;
-                    continue;
-                }
-            };
-
-            self.report_failure(&failure, has_inputs).await;
-            sleep(self.pauses.next(responded)).await;
-        }
-    }
-
     /// Looks up the API servers' addresses, reports a missing DNS record, and rereads changed files.
     /// Returns the result of the lookup, and the inputs of a round.
     async fn refresh_inputs(&mut self) -> (Result<Found, AddressError>, HostedObjects) {
@@ -183,13 +197,13 @@ impl Rounds<'_> {
     }
 
     /// Resolves when an object may have drifted, or the inputs are no longer `applied`. That takes at
-    /// least [`ROUND_INTERVAL`]. The service stays ready in the meantime.
+    /// least [`SOON`]. The service stays ready in the meantime.
     async fn until_change(&mut self, drift: Drift, applied: &HostedObjects, outcomes: &[Outcome]) {
         let reconciler = self.reconciler;
-        let drifted = async { tokio::join!(drift.wait(reconciler), sleep(ROUND_INTERVAL)) };
+        let drifted = async { tokio::join!(drift.wait(reconciler), sleep(SOON)) };
 
         let inputs_changed = async {
-            sleep(ROUND_INTERVAL).await;
+            sleep(SOON).await;
             loop {
                 let (addresses, inputs) = self.refresh_inputs().await;
                 if addresses.is_err() || inputs != *applied {
@@ -211,7 +225,7 @@ impl Rounds<'_> {
         let mut recent = self.recent.borrow_mut();
         recent.last_good = Some(Instant::now());
         recent.denied_since = None;
-        recent.error.clear();
+        recent.error = None;
 
         let registry = &self.context.registry;
         checks::OBJECTS.clear(registry);
@@ -237,11 +251,11 @@ impl Rounds<'_> {
             registry.enter(State::Running, failure.message());
         }
 
-        if recent.error != failure.message() {
+        if recent.error.as_deref() != Some(failure.message()) {
             tracing::info!(error = failure.message(), "reconciliation failed; retrying");
             registry.observed(failure.message());
         }
-        recent.error = failure.to_string();
+        recent.error = Some(failure.to_string());
     }
 }
 
@@ -267,7 +281,7 @@ impl RetryDelays {
     fn next(&mut self, responded: bool) -> Duration {
         self.rounds_with_response = if responded { self.rounds_with_response.saturating_add(1) } else { 0 };
         if self.has_succeeded || self.rounds_with_response > FAST_RETRY_ROUNDS {
-            ROUND_INTERVAL
+            SOON
         } else {
             self.backoff.next_delay()
         }
@@ -280,8 +294,8 @@ struct RecentRounds {
     last_good: Option<Instant>,
     /// Since when every round has been denied.
     denied_since: Option<Instant>,
-    /// Why the last round failed. Empty after a success.
-    error: String,
+    /// Why the last round failed, if it did.
+    error: Option<String>,
 }
 
 impl RecentRounds {
@@ -304,7 +318,7 @@ impl RecentRounds {
     fn readiness(&self) -> ProbeOutcome {
         match self.last_good {
             Some(good) if good.elapsed() <= READY_FOR => ProbeOutcome::Passed,
-            _ => ProbeOutcome::Failed(self.error.clone()),
+            _ => ProbeOutcome::Failed(self.error.as_deref().unwrap_or("a round takes too long").to_owned()),
         }
     }
 }
@@ -324,11 +338,11 @@ mod tests {
             assert!(pauses.next(true) <= 2 * MAX_BACKOFF);
         }
 
-        assert_eq!(pauses.next(true), ROUND_INTERVAL);
+        assert_eq!(pauses.next(true), SOON);
         assert!(pauses.next(false) <= 2 * MAX_BACKOFF);
 
         pauses.has_succeeded = true;
-        assert_eq!(pauses.next(false), ROUND_INTERVAL);
+        assert_eq!(pauses.next(false), SOON);
     }
 
     #[test]
@@ -344,7 +358,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_successful_round_keeps_the_service_ready_for_thirty_seconds() {
-        let mut recent = RecentRounds { last_good: None, denied_since: None, error: "not yet".to_owned() };
+        let mut recent =
+            RecentRounds { last_good: None, denied_since: None, error: Some("not yet".to_owned()) };
         assert_eq!(recent.readiness(), ProbeOutcome::Failed("not yet".to_owned()));
         recent.last_good = Some(Instant::now());
         tokio::time::advance(Duration::from_secs(30)).await;
@@ -355,7 +370,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_lasting_denial_makes_a_failing_service_ready() {
-        let mut recent = RecentRounds { last_good: None, denied_since: None, error: String::new() };
+        let mut recent = RecentRounds { last_good: None, denied_since: None, error: None };
         let rounds =
             [(false, false), (true, false), (false, false), (true, false), (true, true), (false, false)];
         for (is_denied, is_ready) in rounds {

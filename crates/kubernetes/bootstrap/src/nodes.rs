@@ -50,7 +50,7 @@ pub(crate) async fn run(support: &NodeSupport, manifest_files: &manifests::ReadF
             Box::pin(cluster_api::run(support, &shared)),
             Box::pin(manifests::run(support, &shared, manifest_files)),
             Box::pin(workloads::run(support)),
-            NodeMonitor::new(support, &shared).run()
+            NodeMonitor::run(support, &shared)
         );
     };
 

@@ -7,19 +7,20 @@ mod resources;
 mod unknown_resources;
 
 use std::collections::VecDeque;
+use std::future::pending;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use base_fs::FileChanges;
 use base_names::ResourceName;
 use base_status::StatusRegistry;
-use base_wait::Backoff;
+use base_wait::job::{self, Job, Next, RESYNC, RETRY, SOON, TICK};
 use http::Method;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ApiResource, ListParams};
 use net::failure::Failure;
 use net::tls::{TlsFiles, kube_cause, kubernetes_client};
 use pki_certificates::{PublishedGenerations, RuntimeDirectory};
+use tokio::time::sleep;
 
 use self::quota::Batch;
 pub(crate) use self::quota::Quota;
@@ -29,15 +30,6 @@ use crate::bounded::{
 use crate::checks;
 use crate::reconcile::ReconcileError;
 
-/// Poll interval for a request from the certificate authority.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest pause after a failure, before jitter.
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
-/// While a rotation waits after a pass: the time between checks for newly served resources.
-const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
-/// While a rotation waits after a pass: the time until the next one. A pass misses objects if their
-/// resource is briefly not served.
-const REPEAT_AFTER: Duration = Duration::from_mins(10);
 /// The fewest objects per list request. The API server decodes a whole page, and a Secret can have
 /// 1 MiB.
 const MIN_PAGE: u32 = 10;
@@ -91,6 +83,72 @@ struct ListedObject {
     name: String,
 }
 
+/// The job that runs a [`Pass`] whenever the certificate authority requests one.
+struct Requests<'a> {
+    reencryptor: &'a Reencryptor,
+    files: FileChanges,
+    /// Whether the record has all configured resources.
+    is_recorded: bool,
+    /// The last pass, finished or not.
+    pass: Option<Pass>,
+    attempt: Attempt,
+}
+
+/// How the last attempt has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    NotRequested,
+    Finished,
+    Failed,
+}
+
+impl Job for Requests<'_> {
+    async fn pass(&mut self) -> Next {
+        let reencryptor = self.reencryptor;
+        // A failure is only retried. The main job reports an API server that does not respond.
+        if !self.is_recorded {
+            self.is_recorded = reencryptor.record_resources().await;
+        }
+        if self.attempt == Attempt::Finished {
+            self.pass = None;
+        }
+
+        let Some(generation) = reencryptor.requested() else {
+            reencryptor.registry.detail(DETAIL, "");
+            reencryptor.report_failure(None);
+            self.attempt = Attempt::NotRequested;
+            return if self.is_recorded { Next::Idle } else { Next::Tick(TICK) };
+        };
+
+        let pass = Pass::resume(&mut self.pass, generation);
+        let written_before = pass.written;
+        if let Err(error) = reencryptor.reencrypt(pass).await {
+            let failure = short_failure(&error);
+            reencryptor.report_failure(Some(&failure));
+            pass.last_failure = Some(failure.to_string());
+            reencryptor.registry.detail(DETAIL, &pass.summary());
+
+            self.attempt = Attempt::Failed;
+            let has_progressed = pass.written > written_before;
+            return if has_progressed { Next::After(2 * TICK) } else { Next::Retry(RETRY) };
+        }
+
+        reencryptor.report_completion(pass);
+        self.attempt = Attempt::Finished;
+        // A pass misses objects if their resource is briefly not served, and the rotation then keeps waiting.
+        Next::After(RESYNC)
+    }
+
+    async fn woken(&mut self) {
+        match (self.attempt, &self.pass) {
+            (Attempt::NotRequested, _) => self.files.changed().await,
+            (Attempt::Finished, Some(pass)) => self.reencryptor.until_outdated(pass).await,
+            _ => pending().await,
+        }
+        base_wait::next_tick(TICK).await;
+    }
+}
+
 impl Reencryptor {
     /// Returns a re-encryptor for the API server at `server`. The certificate authority publishes
     /// its requests in the directory `published`.
@@ -119,58 +177,14 @@ impl Reencryptor {
     pub(crate) async fn run(&self) {
         let client = || kubernetes_client(&self.server, None, &self.identity).ok();
         let report = Box::pin(unknown_resources::report(&self.resources, client, &self.registry));
-        tokio::join!(report, self.serve_requests());
-    }
-
-    /// Runs a pass whenever the certificate authority requests one.
-    async fn serve_requests(&self) {
-        let mut in_progress = None;
-        let mut files = FileChanges::default();
-        let mut backoff = Backoff::new(POLL_INTERVAL, MAX_BACKOFF);
-        let mut recorded = self.resources.is_empty();
-
-        loop {
-            // A failure is only retried. The reconcile loop reports an API server that does not
-            // respond.
-            if !recorded {
-                recorded = self.record_resources().await;
-            }
-
-            if let Some(generation) = self.requested() {
-                let pass = Pass::resume(&mut in_progress, generation);
-                let written_before = pass.written;
-                match self.reencrypt(pass).await {
-                    Ok(()) => {
-                        self.report_completion(pass);
-                        // If the rotation keeps waiting, start another pass when this one is
-                        // outdated or too old.
-                        let _repeat = tokio::time::timeout(REPEAT_AFTER, self.until_outdated(pass)).await;
-                        in_progress = None;
-                        backoff.reset();
-                    }
-                    Err(error) => {
-                        let failure = short_failure(&error);
-                        self.report_failure(Some(&failure));
-                        pass.last_failure = Some(failure.to_string());
-                        self.registry.detail(DETAIL, &pass.summary());
-
-                        if pass.written > written_before {
-                            backoff.reset();
-                        }
-                        tokio::time::sleep(backoff.next_delay()).await;
-                    }
-                }
-            } else {
-                self.registry.detail(DETAIL, "");
-                self.report_failure(None);
-                // Nothing is left to retry, so only a change of the published files can bring work.
-                if recorded {
-                    files.changed().await;
-                }
-            }
-
-            base_wait::next_tick(POLL_INTERVAL).await;
-        }
+        let requests = Requests {
+            reencryptor: self,
+            files: FileChanges::default(),
+            is_recorded: self.resources.is_empty(),
+            pass: None,
+            attempt: Attempt::NotRequested,
+        };
+        tokio::join!(report, job::run(requests));
     }
 
     fn report_completion(&self, pass: &Pass) {
@@ -196,7 +210,7 @@ impl Reencryptor {
             {
                 return;
             }
-            tokio::time::sleep(DISCOVERY_INTERVAL).await;
+            sleep(SOON).await;
         }
     }
 
@@ -295,7 +309,7 @@ impl Reencryptor {
 
         // An aggregated API server can send empty pages or errors forever.
         if page.is_empty() && pass.continue_token.is_some() {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            sleep(TICK).await;
         }
 
         match result {

@@ -6,7 +6,9 @@
 
 use std::time::Duration;
 
+use base_fs::FileChanges;
 use base_status::StatusRegistry;
+use base_wait::job::{self, Job, Next, ROUTINE, SOON};
 use http::Method;
 use kube::Client;
 use net::failure::Failure;
@@ -14,7 +16,7 @@ use net::tls::{TlsFiles, kubernetes_client};
 use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 use serde_json::json;
 use supervisor_runtime::Context;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::bounded::{self, Projected, Projection, failed, request, service_error};
 use crate::checks;
@@ -24,37 +26,52 @@ const NAME: &str = "extension-apiserver-authentication";
 /// Holds the number of the CA after whose retirement the ConfigMap was created.
 const ANNOTATION: &str = "pilothouse.io/retired-ca";
 const JSON: &str = "application/json";
-const INTERVAL: Duration = Duration::from_secs(4);
-/// How often the ConfigMap is checked again after the removal. A snapshot of etcd can bring the old
-/// ConfigMap back while this process runs.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Timeout of one step. It exceeds the longest timeout of an admission webhook, so that the error
 /// names the webhook.
 const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Follows the requests of the certificate authority forever. The future can be dropped at any time.
-pub(crate) async fn run(server: &str, identity: &TlsFiles, Context { published, registry, .. }: &Context) {
-    let mut files = base_fs::FileChanges::default();
-    // `None` until a CA retires.
-    let mut removal: Option<Removal> = None;
+pub(crate) async fn run(server: &str, identity: &TlsFiles, context: &Context) {
+    job::run(Retirements { server, identity, context, files: FileChanges::default(), removal: None }).await;
+}
 
-    loop {
-        if files.take() {
-            // Zero means that no CA has retired.
-            let newest = RuntimeDirectory::published_generations(published).retired_authority.unwrap_or(0);
-            let known = removal.as_ref().map_or(0, |it| it.number);
-            if newest > known {
-                removal = Some(Removal { number: newest, deleted: None, due: Instant::now() });
-            }
+/// The job that removes each CA that retires.
+struct Retirements<'a> {
+    server: &'a str,
+    identity: &'a TlsFiles,
+    context: &'a Context,
+    files: FileChanges,
+    /// `None` until a CA retires.
+    removal: Option<Removal>,
+}
+
+impl Retirements<'_> {
+    /// Returns the number of a CA that has retired since the last pass.
+    fn newly_retired(&self) -> Option<u64> {
+        let newest = RuntimeDirectory::published_generations(&self.context.published).retired_authority?;
+        // The file has zero while no CA has retired.
+        (newest > self.removal.as_ref().map_or(0, |it| it.number)).then_some(newest)
+    }
+}
+
+impl Job for Retirements<'_> {
+    async fn pass(&mut self) -> Next {
+        if let Some(number) = self.newly_retired() {
+            self.removal = Some(Removal { number, deleted: None });
         }
 
-        if let Some(removal) = &mut removal
-            && removal.due <= Instant::now()
-        {
-            removal.advance(server, identity, registry).await;
+        let Some(removal) = &mut self.removal else { return Next::Idle };
+        match removal.advance(self.server, self.identity, &self.context.registry).await {
+            Replacement::Pending => Next::Tick(SOON),
+            // A snapshot of etcd can bring the old ConfigMap back while this process runs.
+            Replacement::Complete => Next::After(ROUTINE),
         }
+    }
 
-        registry.next_check(INTERVAL).await;
+    async fn woken(&mut self) {
+        while self.newly_retired().is_none() {
+            self.files.changed().await;
+        }
     }
 }
 
@@ -71,32 +88,33 @@ struct Removal {
     number: u64,
     /// The UID of the deleted ConfigMap. Any other one was created after the CA had retired.
     deleted: Option<String>,
-    /// When to check the ConfigMap next.
-    due: Instant,
 }
 
 impl Removal {
     /// Reads the ConfigMap, takes one step toward its replacement, and reports the result.
-    async fn advance(&mut self, server: &str, identity: &TlsFiles, registry: &StatusRegistry) {
+    async fn advance(&mut self, server: &str, identity: &TlsFiles, registry: &StatusRegistry) -> Replacement {
         // A failed read says nothing about the CA, and other checks report an unavailable API.
-        let Ok(client) = kubernetes_client(server, None, identity) else { return };
-        let Ok(Ok(live)) = timeout(STEP_TIMEOUT, self.read(&client)).await else { return };
+        let Ok(client) = kubernetes_client(server, None, identity) else { return Replacement::Pending };
+        let Ok(Ok(live)) = timeout(STEP_TIMEOUT, self.read(&client)).await else {
+            return Replacement::Pending;
+        };
 
         let result = timeout(STEP_TIMEOUT, self.step(&client, live.as_ref())).await;
         let failure = match result.unwrap_or_else(|elapsed| Err(service_error(elapsed))) {
-            Err(error) => Some(Failure::of(&failed(&format!("replace ConfigMap kube-system/{NAME}"), error))),
+            Err(error) => Failure::of(&failed(&format!("replace ConfigMap kube-system/{NAME}"), error)),
             Ok(Replacement::Pending) => {
-                Some(Failure::new(format!("ConfigMap kube-system/{NAME} is not replaced yet")))
+                Failure::new(format!("ConfigMap kube-system/{NAME} is not replaced yet"))
             }
             Ok(Replacement::Complete) => {
                 registry.key_generation(PublishedGenerations::RETIRED_AUTHORITY, self.number);
                 // A ConfigMap that a snapshot brings back must be deleted, not taken for a new one.
                 self.deleted = None;
-                self.due = Instant::now() + RESYNC_INTERVAL;
-                None
+                checks::RETIRED_AUTHORITY.clear(registry);
+                return Replacement::Complete;
             }
         };
-        checks::RETIRED_AUTHORITY.report_failure(registry, failure);
+        checks::RETIRED_AUTHORITY.report_failure(registry, Some(failure));
+        Replacement::Pending
     }
 
     /// Returns the merge patch that adds [`ANNOTATION`].

@@ -30,7 +30,8 @@ use std::time::Duration;
 
 use base_names::{Component, labels};
 use base_status::StatusRegistry;
-use base_wait::{Backoff, Pace, jitter, wait_for};
+use base_wait::job::{self, Job, Next, RESYNC, RETRY, TICK};
+use base_wait::{Pace, jitter, wait_for};
 use futures_util::future::join_all;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -46,14 +47,14 @@ use tokio_util::sync::CancellationToken;
 use self::addresses::{Addresses, load_balancer_names, reachable_names};
 use self::ownership::Owner;
 use self::readiness::{Reports, TRUST_TASK};
-use self::reconcile::{RESYNC_INTERVAL, TaskError, Triggers, reconcile_forever};
-use self::release::{ClientSecret, LONGEST_RETRY, Release};
+use self::reconcile::{TaskError, Triggers, reconcile_forever};
+use self::release::{ClientSecret, Release};
 use self::rotation_backend::{ClusterBackend, FRESH_FOR};
 use self::secret_store::{OpenedSecrets, SecretStore};
 use self::startup::{AuthenticationWorks, KeysOpened, ServiceRead, StatusProgress};
 use crate::authn::ServiceAccountCallers;
 use crate::backup::{Bundler, RecordLocation};
-use crate::listener::{CHECK_INTERVAL, ServeError, serve_api};
+use crate::listener::{ServeError, serve_api};
 use crate::rotation::Rotations;
 use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
 use crate::settings::{ReleaseSettings, ServerSettings};
@@ -156,6 +157,8 @@ pub(crate) async fn serve_release(
         .with_bundler(bundler)
         .with_updates(Rc::clone(&release.updates));
     let issuer = Issuer { keys: &keys, signer: &signer, instance: &instance, registry: &registry, resync };
+    let self_check =
+        SelfCheck { release: &release, callers: &callers, own_pod: &instance, has_failed: false };
     tokio::select! {
         () = serve_api(listener, service, certificate, listen_address, registry.clone(), stop.clone()) => {
             Ok(())
@@ -164,7 +167,7 @@ pub(crate) async fn serve_release(
         never = release.reconcile_secrets_forever(&store, &keys, &contents) => never,
         never = release.refresh_keys(&keys, &contents) => never,
         never = rotations.run() => never,
-        never = self_check(&release, &callers, &instance) => never,
+        never = job::run_forever(self_check) => never,
         never = report_readiness(&release, &registry) => never,
         never = close_updates(&release, &stop) => never,
     }
@@ -174,7 +177,7 @@ pub(crate) async fn serve_release(
 /// lifetime. Twelve checks per lifetime renew even a short-lived one well before it expires.
 fn client_secret_resync(lifetimes: &Lifetimes) -> Duration {
     let shortest = lifetimes.of(Profile::Administrator).min(lifetimes.of(Profile::MetricsClient));
-    RESYNC_INTERVAL.min(shortest / 12)
+    RESYNC.min(shortest / 12)
 }
 
 /// Ends the requests that wait for an update, so that they do not delay the shutdown.
@@ -191,32 +194,38 @@ async fn report_readiness(release: &Release, registry: &StatusRegistry) -> ! {
         let is_rotating = registry.summary().rotations.iter().any(|it| it.in_progress);
         registry.set_low_power(!is_rotating);
         registry.readiness(release.reports.readiness());
-        registry.next_check(CHECK_INTERVAL).await;
+        registry.next_check(TICK).await;
     }
 }
 
-/// Checks that authentication works, and reports the result for readiness. A check runs at the
+/// The job that checks that authentication works, and reports the result for readiness. A check runs at the
 /// start, after any sign of trouble, and at each resync.
-async fn self_check(release: &Release, callers: &ServiceAccountCallers, own_pod: &str) -> ! {
-    let mut backoff = Backoff::growing(Duration::from_secs(1), LONGEST_RETRY, 1.5);
-    loop {
-        let result = callers.self_check(own_pod).await;
-        let has_failed = result.is_err();
-        // If these requests fail, the watches behind the updates may have stalled too.
-        release.updates.suspend(has_failed);
-        release.reports.required("callers", result.map_err(TaskError::Authentication));
-        if has_failed {
-            tokio::time::sleep(backoff.next_delay()).await;
-            continue;
-        }
+struct SelfCheck<'a> {
+    release: &'a Release,
+    callers: &'a ServiceAccountCallers,
+    own_pod: &'a str,
+    has_failed: bool,
+}
 
-        // The pause limits how often callers can cause a check.
-        backoff.reset();
-        tokio::time::sleep(backoff.next_delay()).await;
+impl Job for SelfCheck<'_> {
+    async fn pass(&mut self) -> Next {
+        let result = self.callers.self_check(self.own_pod).await;
+        self.has_failed = result.is_err();
+        // If these requests fail, the watches behind the updates may have stalled too.
+        self.release.updates.suspend(self.has_failed);
+        self.release.reports.required("callers", result.map_err(TaskError::Authentication));
+        if self.has_failed { Next::Retry(RETRY) } else { Next::After(jitter(RESYNC)) }
+    }
+
+    /// Callers can neither shorten a backoff, nor cause more than one check per tick.
+    async fn woken(&mut self) {
+        if self.has_failed {
+            return pending().await;
+        }
+        tokio::time::sleep(TICK).await;
         tokio::select! {
-            () = callers.failed() => {}
-            () = release.self_check_due.notified() => {}
-            () = tokio::time::sleep(jitter(RESYNC_INTERVAL)) => {}
+            () = self.callers.failed() => {}
+            () = self.release.self_check_due.notified() => {}
         }
     }
 }
@@ -354,7 +363,7 @@ impl Release {
         reconcile_forever::<ConfigMap>(
             &self.api,
             &self.objects.trust(),
-            Triggers { wake: due, resync: RESYNC_INTERVAL },
+            Triggers { wake: due, resync: RESYNC },
             |version| self.updates.set_trust_version(version),
             |outcome| self.reports.required(TRUST_TASK, outcome),
             async || self.publish(keys).await,

@@ -1,9 +1,9 @@
 //! Serves the signing API on a listener, in both environments.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use base_status::{READY, State, StatusRegistry};
+use base_wait::job::TICK;
 use net::health::HealthClientError;
 use net::http::Limits;
 use net::management_api::ManagementError;
@@ -15,10 +15,6 @@ use crate::authn::Authenticator;
 use crate::directory_store::{PublishError, StateError};
 use crate::service::SigningService;
 use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
-
-/// How often the serving certificate, the published bundles and readiness are checked. Readiness
-/// becomes stale after 2 s.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The certificate-authority cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +64,7 @@ pub(crate) async fn serve_api<I: Authenticator + 'static>(
     let renewing = async {
         loop {
             certificate.renew_if_due(OffsetDateTime::now_utc());
-            registry.next_check(CHECK_INTERVAL).await;
+            registry.next_check(TICK).await;
         }
     };
     tokio::select! {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use base_status::StatusRegistry;
+use base_wait::job::TICK;
 use pki_certificates::SubjectAltName;
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
@@ -16,7 +17,7 @@ use crate::backup::{Bundler, RecordLocation};
 use crate::directory_store::publish_bundles;
 use crate::in_cluster::serve_release;
 use crate::keys::{AuthorityKeys, Origin};
-use crate::listener::{CHECK_INTERVAL, ServeError, serve_api};
+use crate::listener::{ServeError, serve_api};
 use crate::rotation::{LocalBackend, Rotations};
 use crate::service::SigningService;
 use crate::serving_certificate::ServingCertificate;
@@ -130,7 +131,7 @@ async fn maintain_bundles(keys: &AuthorityKeys, directory: &Path, registry: &Sta
         }
 
         registry.readiness(published.map(drop).into());
-        registry.next_check(CHECK_INTERVAL).await;
+        registry.next_check(TICK).await;
     }
 }
 

@@ -9,18 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base_status::StatusRegistry;
+use base_wait::job::{self, LATER, Next};
 use futures_util::future::join_all;
 use supervisor_runtime::config::{Config, HostPort};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::CertificateError::{NotValidForName, NotValidForNameContext};
 use tokio_rustls::rustls::Error::InvalidCertificate;
 
 use crate::checks;
 
-const INTERVAL: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Which server responds at a host name.
@@ -38,7 +38,10 @@ enum Responder {
 /// Reports the names that are taken. `bundle` is the file of the cluster CA.
 pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &StatusRegistry) {
     let mut routes: Vec<_> = config.advertise.routes.iter().map(|it| (it, Responder::Unknown)).collect();
-    while !routes.is_empty() {
+    job::repeat(async || {
+        if routes.is_empty() {
+            return Next::Done;
+        }
         let responders = join_all(routes.iter().map(|(address, _)| responder(address, bundle))).await;
 
         let mut taken = Vec::new();
@@ -63,8 +66,9 @@ pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &Stat
         if config.hibernates() {
             routes.retain(|(_, last)| *last != Responder::Own);
         }
-        sleep(INTERVAL).await;
-    }
+        Next::After(LATER)
+    })
+    .await;
 }
 
 /// Makes a TLS handshake with `address`, and identifies the server by its certificate.

@@ -4,9 +4,8 @@
 mod contract;
 
 use std::cell::RefCell;
-use std::time::Duration;
 
-use base_wait::Backoff;
+use base_wait::job::{self, LATER, Next, TICK};
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::ObjectMeta;
 use net::failure::Failure;
@@ -14,15 +13,10 @@ use net::management_api::{Followed, ManagementApi, ManagementError, follow, merg
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use supervisor_runtime::config::HostPort;
-use tokio::time::sleep;
 
 use self::contract::KIND;
 use super::support::{NodeSupport, Shared};
 use crate::checks::CLUSTER_API;
-
-/// How often the inputs are compared. They are in memory, so this sends no request.
-const INPUT_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Declares a namespaced custom resource whose spec and status are untyped JSON.
 macro_rules! custom_resource {
@@ -94,39 +88,33 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
     let store_plane = |seen: Followed<PilothouseControlPlane>| *plane.borrow_mut() = Latest::of(seen);
     let store_cluster = |seen: Followed<Cluster>| *cluster.borrow_mut() = Latest::of(seen);
 
-    let rounds = async {
-        let mut backoff = Backoff::new(INPUT_INTERVAL, MAX_BACKOFF);
-        loop {
-            base_wait::next_tick(INPUT_INTERVAL).await;
-            let Some(address) = verified_address(shared) else { continue };
-            let Some(version) = shared.version.get() else { continue };
+    // The inputs are in memory, so a round sends no request unless they have changed.
+    let rounds = job::repeat(async || {
+        let (Some(address), Some(version)) = (verified_address(shared), shared.version.get()) else {
+            return Next::Tick(TICK);
+        };
 
-            let latest_plane = plane.borrow().clone();
-            if let Latest::Present(live) = &latest_plane
-                && let Err(error) =
-                    publish(api, name, live, contract::endpoint(&address), contract::status(version)).await
-            {
-                CLUSTER_API.report_failure(&support.registry, Some(describe(&error)));
-                sleep(backoff.next_delay()).await;
-                continue;
-            }
-            backoff.reset();
-
-            let failure = match latest_plane {
-                Latest::Present(_) => {
-                    report_cluster(support, api, name, &cluster.borrow(), &address);
-                    continue;
+        let latest_plane = plane.borrow().clone();
+        let failure = match latest_plane {
+            Latest::Present(live) => {
+                let endpoint = contract::endpoint(&address);
+                if let Err(error) = publish(api, name, &live, endpoint, contract::status(version)).await {
+                    CLUSTER_API.report_failure(&support.registry, Some(describe(&error)));
+                    return Next::Retry(LATER);
                 }
-                Latest::Unread => None,
-                // The object is never created here, because Cluster API deletes it with the Cluster.
-                Latest::Absent => Some(Failure::new(format!(
-                    "{KIND} {name} was deleted; apply the values again to create it, or uninstall the release"
-                ))),
-                Latest::Unavailable(failure) => Some(failure),
-            };
-            CLUSTER_API.report_failure(&support.registry, failure);
-        }
-    };
+                report_cluster(support, api, name, &cluster.borrow(), &address);
+                return Next::Tick(TICK);
+            }
+            Latest::Unread => None,
+            // The object is never created here, because Cluster API deletes it with the Cluster.
+            Latest::Absent => Some(Failure::new(format!(
+                "{KIND} {name} was deleted; apply the values again to create it, or uninstall the release"
+            ))),
+            Latest::Unavailable(failure) => Some(failure),
+        };
+        CLUSTER_API.report_failure(&support.registry, failure);
+        Next::Tick(TICK)
+    });
 
     tokio::select! {
         () = rounds => {}

@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use base_wait::Backoff;
+use base_wait::job::{self, Job, LATER, Next, ROUTINE};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Method;
@@ -18,8 +18,10 @@ use kube::Client;
 use net::failure::Failure;
 use net::tls::TlsError;
 use serde_json::json;
+use supervisor_runtime::config::HostPort;
 use supervisor_runtime::config::nodes::ManifestSource;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use self::document::{Definition, DocumentError};
 use self::files::{Catalog, Inputs, Listing};
@@ -40,7 +42,6 @@ const APPLY_OPTIONS: &str = "force=true&fieldValidation=Strict";
 const MAX_REPORTED: usize = 5;
 /// How often the files' times are compared.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Timeout of a request to the API server. An admission webhook may take 30 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 
@@ -118,31 +119,46 @@ impl ReadFiles {
 
 /// Runs forever, unless there are no manifests. The future can be dropped at any time.
 pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &ReadFiles) {
-    let sources = &support.settings.manifests;
-    if sources.is_empty() {
+    if support.settings.manifests.is_empty() {
         return;
     }
 
     // The add-ons go first, so that a manifest meets them in their final state.
-    while shared.object_rounds.get() == 0 {
-        sleep(POLL_INTERVAL / 10).await;
-    }
+    let mut objects = shared.objects.subscribe();
+    let _shared_owns_the_sender = objects.wait_for(Option::is_some).await.map(drop);
 
-    let read_inputs =
-        || Inputs { listing: files::list(sources), address: shared.join_address.borrow().clone() };
-    let mut backoff = Backoff::new(POLL_INTERVAL / 2, RESYNC_INTERVAL / 2);
-    let mut unrecorded = None;
-    loop {
-        let inputs = read_inputs();
-        let previous_listing = last_read.listing.replace(inputs.listing.clone());
-        if previous_listing != inputs.listing {
+    let address = shared.join_address.borrow().clone();
+    job::run(Rounds { support, shared, last_read, objects, address, unrecorded: None }).await;
+}
+
+/// The job that applies the manifests.
+struct Rounds<'a> {
+    support: &'a NodeSupport,
+    shared: &'a Shared,
+    last_read: &'a ReadFiles,
+    /// The objects for nodes, which a manifest can also define.
+    objects: watch::Receiver<Option<Vec<Desired>>>,
+    /// The address for nodes in the last round.
+    address: Option<HostPort>,
+    /// A record that could not be stored.
+    unrecorded: Option<Record>,
+}
+
+impl Job for Rounds<'_> {
+    async fn pass(&mut self) -> Next {
+        let Self { support, shared, last_read, .. } = *self;
+        let listing = files::list(&support.settings.manifests);
+        let inputs = Inputs { listing, address: shared.join_address.borrow().clone() };
+        if std::mem::replace(&mut self.address, inputs.address.clone()) != inputs.address {
+            checks::MANIFESTS.pending(&support.registry, "applying the manifests with the new address");
+        }
+        if last_read.listing.replace(inputs.listing.clone()) != inputs.listing {
             checks::MANIFESTS.pending(&support.registry, "applying the manifests");
         }
 
-        let managed = shared.objects.borrow().clone();
-        let object_rounds = shared.object_rounds.get();
+        let managed = self.objects.borrow_and_update().clone().unwrap_or_default();
         let mut catalog = last_read.catalog.take();
-        let result = round(support, &inputs, &managed, &mut catalog, &mut unrecorded).await;
+        let result = round(support, &inputs, &managed, &mut catalog, &mut self.unrecorded).await;
 
         // The reconciler removes the fields of earlier manifests from the objects in
         // `without_manifest`. An unreadable file could define any object, so the set is then empty.
@@ -156,24 +172,30 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &Read
         let check = if denials == problems.len() { checks::DENIED_MANIFESTS } else { checks::MANIFESTS };
         check.report_failure(&support.registry, summarize(&problems));
 
-        // The pause ends early for new inputs, or for a round of add-ons that a manifest also defines.
-        let pause = if problems.is_empty() { RESYNC_INTERVAL } else { backoff.next_delay() };
-        let until = Instant::now() + pause;
-        while Instant::now() < until && read_inputs() == inputs {
-            if shared.object_rounds.get() != object_rounds
-                && last_read.define_any_of(&shared.objects.borrow())
-            {
-                break;
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+        if problems.is_empty() { Next::After(ROUTINE) } else { Next::Retry(LATER) }
+    }
 
-        if read_inputs().address != inputs.address {
-            checks::MANIFESTS.pending(&support.registry, "applying the manifests with the new address");
-        }
-        let has_ended_early = Instant::now() < until;
-        if problems.is_empty() || has_ended_early {
-            backoff.reset();
+    /// Resolves for new inputs, and for a round of add-ons that a manifest also defines.
+    async fn woken(&mut self) {
+        let Self { support, shared, last_read, .. } = *self;
+        let new_inputs = async {
+            while !last_read.have_changed(&support.settings.manifests)
+                && *shared.join_address.borrow() == self.address
+            {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        let overlapping_round = async {
+            while self.objects.changed().await.is_ok() {
+                if last_read.define_any_of(self.objects.borrow().as_deref().unwrap_or_default()) {
+                    return;
+                }
+            }
+        };
+
+        tokio::select! {
+            () = new_inputs => {}
+            () = overlapping_round => {}
         }
     }
 }

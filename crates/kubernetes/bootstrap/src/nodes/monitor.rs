@@ -7,6 +7,7 @@ use std::time::Duration;
 use base_names::labels::NODE_AUTHORITY;
 use base_status::{NodeCount, NodesOnOldAuthority};
 use base_telemetry::quoted;
+use base_wait::job::{self, Job, Next, ROUTINE, SOON, TICK};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::{StreamExt as _, stream};
@@ -33,10 +34,6 @@ use crate::events::Warning;
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 const SERVING_SIGNER: &str = "spec.signerName=kubernetes.io/kubelet-serving";
 const CLIENT_SIGNER: &str = "spec.signerName=kubernetes.io/kube-apiserver-client-kubelet";
-/// The pause between passes doubles from the first value to the second. A change to a request ends
-/// the pause and resets it, because a joining node's status changes soon afterward.
-const MIN_PAUSE: Duration = Duration::from_secs(1);
-const MAX_PAUSE: Duration = Duration::from_secs(60);
 const PASS_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many Nodes get an Event about their version.
 const MAX_NODE_EVENTS: usize = 100;
@@ -112,50 +109,63 @@ pub(crate) struct NodeMonitor<'a> {
     /// The names of the Events whose cause persists, so that each is created once.
     reported: BTreeSet<String>,
     recorder: Recorder<'a>,
+    /// The next pause. It doubles up to [`ROUTINE`]. A change resets it, because a joining node's status
+    /// changes soon after its request.
+    pause: Duration,
+    /// `None` after a failed pass.
+    watch: Option<WatchStart>,
+}
+
+impl Job for NodeMonitor<'_> {
+    async fn pass(&mut self) -> Next {
+        let started = Instant::now();
+        let checked = timeout(PASS_TIMEOUT, self.check_all()).await.unwrap_or(Err(PassError::Timeout));
+        // Rest as long as the pass took, to limit the load while many nodes join. The minimum prevents a
+        // busy loop if the watch ends at once.
+        sleep(started.elapsed().clamp(TICK / 4, SOON)).await;
+
+        let registry = &self.support.registry;
+        checks::NODE_MONITOR.report_failure(registry, checked.as_ref().err().map(|error| Failure::of(error)));
+        self.watch = checked.ok();
+        if self.watch.is_none() {
+            // An outdated report could let a CA rotation continue, or show dead nodes as ready.
+            registry.signal(|signals| {
+                signals.nodes_on_old_authority = None;
+                signals.nodes = None;
+            });
+            // Nothing is watched now, so a joining node waits for the next pass.
+            self.pause = self.pause.min(SOON);
+        }
+
+        let nodes = registry.document().signals.nodes;
+        if nodes.is_none_or(|it| it.total == 0) {
+            self.clear_addon_problems();
+        }
+        // Nodes are not watched, so only a pass notices that one has become ready.
+        if nodes.is_some_and(|it| it.ready < it.total) {
+            self.pause = self.pause.min(ROUTINE / 4);
+        }
+
+        let pause = self.pause;
+        self.pause = ROUTINE.min(pause * 2);
+        Next::After(pause)
+    }
+
+    async fn woken(&mut self) {
+        tokio::select! {
+            () = until_request_changes(self.watch.as_ref()) => {}
+            () = self.shared.changed.notified() => {}
+        }
+        self.pause = TICK;
+    }
 }
 
 impl<'a> NodeMonitor<'a> {
-    pub(crate) fn new(support: &'a NodeSupport, shared: &'a Shared) -> Self {
-        Self { support, shared, reported: BTreeSet::new(), recorder: Recorder::new(support, shared) }
-    }
-
-    pub(crate) async fn run(mut self) {
-        let mut pause = MIN_PAUSE;
-        loop {
-            let started = Instant::now();
-            let passed = timeout(PASS_TIMEOUT, self.pass()).await.unwrap_or(Err(PassError::Timeout));
-            // Rest as long as the pass took, up to 5 s, to limit the load while many nodes join.
-            // The minimum prevents a busy loop if the watch ends at once.
-            sleep(started.elapsed().clamp(MIN_PAUSE / 4, MIN_PAUSE * 5)).await;
-
-            let registry = &self.support.registry;
-            let failure = passed.as_ref().err().map(|error| Failure::of(error));
-            checks::NODE_MONITOR.report_failure(registry, failure);
-            if passed.is_err() {
-                // An outdated report could let a CA rotation continue, or show dead nodes as ready.
-                registry.signal(|signals| {
-                    signals.nodes_on_old_authority = None;
-                    signals.nodes = None;
-                });
-                // Nothing is watched now, so a joining node waits for the next pass.
-                pause = pause.min(MIN_PAUSE * 4);
-            }
-
-            let nodes = registry.document().signals.nodes;
-            if nodes.is_none_or(|it| it.total == 0) {
-                self.clear_addon_problems();
-            }
-            // Nodes are not watched, so only a pass notices that one has become ready.
-            if nodes.is_some_and(|it| it.ready < it.total) {
-                pause = pause.min(MAX_PAUSE / 4);
-            }
-
-            pause = tokio::select! {
-                () = until_request_changes(passed.as_ref().ok()) => MIN_PAUSE,
-                () = self.shared.changed.notified() => MIN_PAUSE,
-                () = sleep(pause) => MAX_PAUSE.min(pause * 2),
-            };
-        }
+    /// Runs forever. The future can be dropped at any time.
+    pub(crate) async fn run(support: &'a NodeSupport, shared: &'a Shared) {
+        let recorder = Recorder::new(support, shared);
+        job::run(Self { support, shared, reported: BTreeSet::new(), recorder, pause: TICK, watch: None })
+            .await;
     }
 
     /// The add-ons are checked only while there are nodes, so nothing else would clear these problems.
@@ -168,7 +178,7 @@ impl<'a> NodeMonitor<'a> {
     }
 
     /// Checks all Nodes and a sample of the pending requests once.
-    async fn pass(&mut self) -> Result<WatchStart, PassError> {
+    async fn check_all(&mut self) -> Result<WatchStart, PassError> {
         let NodeSupport { registry, settings, .. } = self.support;
         let bundle = self.support.bundle()?;
         let authorities = bundle_fingerprints(bundle.as_bytes()).unwrap_or_default();

@@ -11,6 +11,7 @@ mod taint;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use base_wait::job::{self, Next};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
@@ -21,7 +22,7 @@ use net::failure::Failure;
 use net::tls::TlsError;
 use serde_json::json;
 use supervisor_runtime::config::HostPort;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use self::planner::{Lease, MIN_NODES, Planner, TaintChange};
 use super::node::{self, MAX_NODES, Node};
@@ -104,13 +105,12 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
 
     // A duration of zero turns the guard off. Only its earlier taints are left to remove.
     if support.settings.nodes.outage_guard.0.is_zero() {
-        loop {
+        let removal = job::repeat(async || {
             let result = timeout(POLL_TIMEOUT, guard.remove_taints()).await;
-            if matches!(result, Ok(Ok(()))) && guard.tainted.is_empty() {
-                return;
-            }
-            sleep(IDLE_INTERVAL).await;
-        }
+            let is_removed = matches!(result, Ok(Ok(()))) && guard.tainted.is_empty();
+            if is_removed { Next::Done } else { Next::After(IDLE_INTERVAL) }
+        });
+        return removal.await;
     }
 
     loop {

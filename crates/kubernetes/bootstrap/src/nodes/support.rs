@@ -18,7 +18,7 @@ use supervisor_flags::Release;
 use supervisor_runtime::SettingsWriter;
 use supervisor_runtime::config::{Config, HostPort};
 use supervisor_runtime::records::{NotAVersion, StoreError, VersionRecord};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::endpoints::advertised::Advertised;
 use crate::node_inputs::Network;
@@ -61,7 +61,7 @@ pub(crate) struct NodeSupport {
     pub(crate) reserved_names: Vec<String>,
 }
 
-/// What the loops share.
+/// What the jobs share.
 #[derive(Default)]
 pub(crate) struct Shared {
     /// The version that all API servers have reached.
@@ -76,12 +76,10 @@ pub(crate) struct Shared {
     pub(crate) join_address: RefCell<Option<HostPort>>,
     /// The recorded addresses with which the existing nodes have joined.
     pub(crate) node_addresses: RefCell<Vec<HostPort>>,
-    /// The objects for nodes, as of the last round.
-    pub(crate) objects: RefCell<Vec<Desired>>,
+    /// The objects for nodes. The first round sends them, and so does each later one that has compared them.
+    pub(crate) objects: watch::Sender<Option<Vec<Desired>>>,
     /// The paths of those objects that no manifest defines. Empty until all manifests have been read.
     pub(crate) without_manifest: RefCell<BTreeSet<String>>,
-    /// Counts the first round, and each later one that has compared the objects.
-    pub(crate) object_rounds: Cell<u64>,
     /// The content of the version record's ConfigMap.
     recorded_version: Cell<RecordedVersion>,
 }

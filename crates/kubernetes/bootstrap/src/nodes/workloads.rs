@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base_status::Signals;
 use base_telemetry::error_chain;
-use base_wait::next_tick;
+use base_wait::job::{self, Next, RETRY, ROUTINE};
 use kube::Client;
 use tokio::time::timeout;
 
@@ -16,25 +16,22 @@ use self::admission::{FailedCall, FailureKind};
 use super::support::NodeSupport;
 use crate::checks;
 
-/// With the grace period of 20 s and a webhook's longest timeout, a fault shows within 2 minutes.
-const INTERVAL: Duration = Duration::from_secs(60);
-/// The interval while a check fails. A webhook that only restarts then passes within the grace period.
-const RETRY_INTERVAL: Duration = Duration::from_secs(8);
 /// Longer than the 30 s for which the API server waits for a webhook.
 const TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Runs forever. The future can be dropped at any time.
 pub(super) async fn run(support: &NodeSupport) {
-    loop {
-        let mut has_found_fault = false;
-        if let Ok(client) = support.watching_client() {
-            // The checks are independent, because a dead webhook can also block the access reviews.
-            let (is_denied, is_blocked) =
-                tokio::join!(check_roles(support, &client), check_webhooks(support, &client));
-            has_found_fault = is_denied || is_blocked;
-        }
-        next_tick(if has_found_fault { RETRY_INTERVAL } else { INTERVAL }).await;
-    }
+    job::repeat(async || {
+        let Ok(client) = support.watching_client() else { return Next::Tick(ROUTINE) };
+        // The checks are independent, because a dead webhook can also block the access reviews.
+        let (is_denied, is_blocked) =
+            tokio::join!(check_roles(support, &client), check_webhooks(support, &client));
+
+        // A webhook that only restarts passes again within the grace period of 20 s. A lasting fault
+        // shows within 2 minutes, even with a webhook's longest timeout.
+        Next::Tick(if is_denied || is_blocked { RETRY } else { ROUTINE })
+    })
+    .await;
 }
 
 /// Reports a permission that the controllers lack. Returns whether one was found.

@@ -2,18 +2,13 @@
 //! name there.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use base_names::ResourceName;
 use base_status::{Effect, Problem, Reason, StatusRegistry};
+use base_wait::job::{self, LATER, Next, SOON};
 use kube::Client;
 
 use super::resources::{self, Lookup};
-
-/// The time until a resource that was not found is looked up again.
-const INTERVAL: Duration = Duration::from_secs(30);
-/// The same after a failed request, as while the API server starts.
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns once the API server has served each of the `listed` resources.
 pub(super) async fn report(
@@ -24,14 +19,14 @@ pub(super) async fn report(
     let mut pending: BTreeMap<String, &ResourceName> =
         listed.iter().map(|name| (format!("encrypted/{name}"), name)).collect();
 
-    while !pending.is_empty() {
+    job::repeat(async || {
         registry.until_awake().await;
-        let mut pause = INTERVAL;
+        let mut pause = LATER;
 
         for (check, name) in pending.clone() {
             // A failure proves nothing, so the last report stays. The reconcile loop reports the API server.
             let Some(found) = look_up(client(), name).await else {
-                pause = RETRY_INTERVAL;
+                pause = SOON;
                 continue;
             };
             if matches!(found, Lookup::Served(_)) {
@@ -40,10 +35,9 @@ pub(super) async fn report(
             registry.problem(&check, problem(name, &found));
         }
 
-        if !pending.is_empty() {
-            tokio::time::sleep(pause).await;
-        }
-    }
+        if pending.is_empty() { Next::Done } else { Next::After(pause) }
+    })
+    .await;
 }
 
 async fn look_up(client: Option<Client>, name: &ResourceName) -> Option<Lookup> {

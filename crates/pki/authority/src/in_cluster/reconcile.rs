@@ -1,9 +1,11 @@
-//! A reconcile loop for one object. It runs when the object changes, when woken, and at each resync.
+//! A job that reconciles one object. It runs when the object changes, when woken, and at each resync.
 //!
-//! Repeated writes back off, so that the loop does not fight another controller at full speed.
+//! Repeated writes back off, so that the job does not fight another controller at full speed.
 
+use std::future::pending;
 use std::time::Duration;
 
+use base_wait::job::{self, Job, Next, ROUTINE, SOON};
 use base_wait::{Backoff, jitter};
 use net::failure::Failure;
 use net::management_api::{Followed, ManagementApi, ManagementError, Object, follow};
@@ -12,13 +14,10 @@ use tokio::time::Instant;
 
 use crate::authn::Unavailable;
 
-/// The resync interval. It catches missed events and certificates that become due.
-pub(super) const RESYNC_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Delay before the next pass after [`Reconciled::Requeue`].
 const REQUEUE_DELAY: Duration = Duration::from_secs(3);
 /// Initial delay between consecutive writes.
 const INITIAL_WRITE_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_WRITE_BACKOFF: Duration = Duration::from_secs(60);
 /// The write backoff is reset after this long without a write.
 const BACKOFF_RESET: Duration = Duration::from_secs(5 * 60);
 
@@ -113,53 +112,67 @@ pub(super) async fn reconcile_forever<K: Object>(
         last_version = version;
     });
 
+    let passes = Passes {
+        changed: &changed,
+        triggers,
+        report,
+        reconcile,
+        writes: Backoff::new(INITIAL_WRITE_BACKOFF, ROUTINE),
+        last_write: Instant::now(),
+        is_backing_off: false,
+    };
     tokio::select! {
         never = following => never,
-        never = run_passes(&changed, triggers, report, reconcile) => never,
+        never = job::run_forever(passes) => never,
     }
 }
 
-/// Calls `reconcile` forever. Between passes, backs off or waits for `changed` or a trigger.
-async fn run_passes(
-    changed: &Notify,
-    triggers: Triggers<'_>,
-    report: impl Fn(Result<(), TaskError>),
-    reconcile: impl AsyncFn() -> Result<Reconciled, ReconcileError>,
-) -> ! {
-    let mut writes = Backoff::new(INITIAL_WRITE_BACKOFF, MAX_WRITE_BACKOFF);
-    let mut failures = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
-    let mut last_write = Instant::now();
-    loop {
-        // After a failure or a write, no trigger may cut the backoff short.
-        let reconciled = match reconcile().await {
-            Ok(reconciled) => reconciled,
-            Err(error) => {
-                report(Err(TaskError::Reconcile(error)));
-                tokio::time::sleep(failures.next_delay()).await;
-                continue;
-            }
-        };
-        report(Ok(()));
+/// The job of [`reconcile_forever`].
+struct Passes<'a, Report, Reconcile> {
+    /// Notified when the object changes.
+    changed: &'a Notify,
+    triggers: Triggers<'a>,
+    report: Report,
+    reconcile: Reconcile,
+    writes: Backoff,
+    last_write: Instant,
+    /// After a failure or a write, no trigger may cut the pause short.
+    is_backing_off: bool,
+}
 
-        let delay = match reconciled {
-            Reconciled::Written => {
-                last_write = Instant::now();
-                tokio::time::sleep(writes.next_delay()).await;
-                continue;
-            }
-            Reconciled::UpToDate => jitter(triggers.resync),
-            Reconciled::Requeue => REQUEUE_DELAY,
-        };
+impl<Report, Reconcile> Job for Passes<'_, Report, Reconcile>
+where
+    Report: Fn(Result<(), TaskError>),
+    Reconcile: AsyncFn() -> Result<Reconciled, ReconcileError>,
+{
+    async fn pass(&mut self) -> Next {
+        let result = (self.reconcile)().await;
+        let reconciled = result.as_ref().ok().copied();
+        (self.report)(result.map(drop).map_err(TaskError::Reconcile));
 
-        failures.reset();
-        if last_write.elapsed() > BACKOFF_RESET {
-            writes.reset();
+        self.is_backing_off = matches!(reconciled, None | Some(Reconciled::Written));
+        if !self.is_backing_off && self.last_write.elapsed() > BACKOFF_RESET {
+            self.writes.reset();
         }
 
+        match reconciled {
+            None => Next::Retry(SOON),
+            Some(Reconciled::Written) => {
+                self.last_write = Instant::now();
+                Next::After(self.writes.next_delay())
+            }
+            Some(Reconciled::UpToDate) => Next::After(jitter(self.triggers.resync)),
+            Some(Reconciled::Requeue) => Next::After(REQUEUE_DELAY),
+        }
+    }
+
+    async fn woken(&mut self) {
+        if self.is_backing_off {
+            return pending().await;
+        }
         tokio::select! {
-            () = changed.notified() => {}
-            () = triggers.wake.notified() => {}
-            () = tokio::time::sleep(delay) => {}
+            () = self.changed.notified() => {}
+            () = self.triggers.wake.notified() => {}
         }
     }
 }

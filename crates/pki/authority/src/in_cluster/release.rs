@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::Duration;
 
 use base_names::ReleaseObjects;
 use net::health::HealthClient;
@@ -15,9 +14,6 @@ use super::import::KeySource;
 use super::ownership::Owner;
 use super::readiness::Reports;
 use crate::updates::Updates;
-
-/// The longest pause between attempts of a task that readiness depends on, before jitter.
-pub(super) const LONGEST_RETRY: Duration = Duration::from_secs(10);
 
 /// State that the tasks of one replica share.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::{Component, labels, ports};
-use base_wait::Backoff;
+use base_wait::job::{self, Job, Next, RETRY, TICK};
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, Secret};
 use net::management_api::{ManagementError, PodExt as _, find, list, replace};
@@ -19,15 +19,13 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::reconcile::{ReconcileError, TaskError};
-use super::release::{LONGEST_RETRY, Release};
+use super::release::Release;
 use super::secret_contents::{Contents, Data, stored_data, without_manifest};
 use crate::AuthorityKeys;
 use crate::generate::{MANIFEST, STORED_SETS};
 use crate::key_set_id::KeySetId;
 use crate::rotation::{DesiredError, InstanceStatus, RotationBackend, Stage, StoreError, StoredKeys};
 
-/// The shortest time between two reads of the key Secrets.
-const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long keys are served after a read. Must be less than the backend's `SETTLE`. Both use
 /// monotonic clocks: this period starts before the first Secret is read, and `SETTLE` when a stage
 /// is observed.
@@ -138,6 +136,36 @@ impl RotationBackend for ClusterBackend {
     }
 }
 
+/// The job of [`Release::refresh_keys`].
+struct Refresh<'a> {
+    release: &'a Release,
+    keys: &'a AuthorityKeys,
+    contents: &'a RefCell<BTreeMap<KeySetId, Data>>,
+    has_failed: bool,
+}
+
+impl Job for Refresh<'_> {
+    async fn pass(&mut self) -> Next {
+        let Self { release, keys, contents, .. } = *self;
+        let refreshed = mark_fresh_after(keys, release.refresh_once(keys, contents)).await;
+        self.has_failed = refreshed.is_err();
+
+        // Failures affect readiness only once the keys are stale.
+        let outcome = if keys.are_stale() { refreshed.map_err(TaskError::Reconcile) } else { Ok(()) };
+        release.reports.required("keys", outcome);
+        if self.has_failed { Next::Retry(RETRY) } else { Next::Idle }
+    }
+
+    /// Callers can neither shorten a backoff, nor cause more than one refresh per tick.
+    async fn woken(&mut self) {
+        if self.has_failed {
+            return std::future::pending().await;
+        }
+        tokio::time::sleep(TICK).await;
+        self.keys.refresh_due.notified().await;
+    }
+}
+
 impl Release {
     /// Reads the `/statusz` of a Pod. Without an address or after any error, it counts as unresponsive.
     pub(super) async fn status_of(&self, pod: &Pod, component: Component) -> InstanceStatus {
@@ -154,21 +182,8 @@ impl Release {
         keys: &AuthorityKeys,
         contents: &RefCell<BTreeMap<KeySetId, Data>>,
     ) -> ! {
-        let mut backoff = Backoff::growing(MIN_REFRESH_INTERVAL, LONGEST_RETRY, 1.5);
-        loop {
-            keys.refresh_due.notified().await;
-            let refreshed = mark_fresh_after(keys, self.refresh_once(keys, contents)).await;
-            if refreshed.is_ok() {
-                backoff.reset();
-            } else {
-                keys.refresh_due.notify_one();
-            }
-
-            // Failures affect readiness only once the keys are stale.
-            let outcome = if keys.are_stale() { refreshed.map_err(TaskError::Reconcile) } else { Ok(()) };
-            self.reports.required("keys", outcome);
-            tokio::time::sleep(backoff.next_delay()).await;
-        }
+        keys.refresh_due.notified().await;
+        job::run_forever(Refresh { release: self, keys, contents, has_failed: false }).await
     }
 
     /// Rereads the key sets that may have changed.

@@ -12,6 +12,7 @@ use std::time::Duration;
 use base_names::Component;
 use base_names::labels::selector;
 use base_wait::jitter;
+use base_wait::job::RESYNC;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -20,7 +21,7 @@ use net::management_api::{Object, find, list, merge_patch, replace};
 use serde_json::json;
 use tokio::sync::{Notify, watch};
 
-use super::reconcile::{RESYNC_INTERVAL, ReconcileError, Reconciled, Triggers, reconcile_forever, written};
+use super::reconcile::{ReconcileError, Reconciled, Triggers, reconcile_forever, written};
 use super::release::Release;
 use super::secret_contents::Data;
 use super::secret_plan::ORDER;
@@ -58,7 +59,7 @@ impl Release {
         let reconciling = reconcile_forever::<Secret>(
             &self.api,
             &first,
-            Triggers { wake: &due, resync: RESYNC_INTERVAL },
+            Triggers { wake: &due, resync: RESYNC },
             |_| (),
             |outcome| self.reports.optional("secrets", outcome),
             async || self.reconcile_secrets(store, keys, contents, &missing).await,

@@ -13,6 +13,7 @@ use base_status::{
     CertificateStatus, OnWait, Problem, READY, Reason, ReloadBehavior, RotationStatus, State, StatusRegistry,
 };
 use base_telemetry::error_chain;
+use base_wait::job::TICK;
 use net::management_api::ManagementError;
 use pki_certificates::{
     Authority, DesiredKeys, PublishedGenerations, RotationTarget, SharedKeySet, TokenAlgorithm,
@@ -31,8 +32,6 @@ use super::transition::{KeyPolicy, next_stage_with};
 use crate::key_set_id::KeySetId;
 use crate::{AuthorityKeys, token_key};
 
-/// How often rotations are checked. Instances are polled only while a rotation is in progress.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long before its expiry a CA is reported as due. An operator must start the rotation, and
 /// external clients need weeks to trust the new CA.
 const DUE_BEFORE_EXPIRY: time::Duration = time::Duration::days(90);
@@ -211,7 +210,7 @@ impl<P: RotationBackend> Rotations<P> {
             self.registry
                 .key_generation(PublishedGenerations::ADMIN_KUBECONFIG, self.keys.admin_kubeconfig());
             self.backend.publish(&self.keys, &self.published());
-            self.registry.next_check(CHECK_INTERVAL).await;
+            self.registry.next_check(TICK).await;
         }
     }
 

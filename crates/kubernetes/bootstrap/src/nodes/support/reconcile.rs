@@ -1,12 +1,12 @@
-//! The loop that builds the objects for nodes from their inputs, and keeps them applied.
+//! The job that builds the objects for nodes from their inputs, and keeps them applied.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::future::pending;
 
 use base_telemetry::error_chain;
-use base_wait::Backoff;
+use base_wait::job::{self, Job, Next, RETRY, SOON};
 use futures_util::FutureExt as _;
-use futures_util::future::Fuse;
+use futures_util::future::{Fuse, LocalBoxFuture};
 use k8s_openapi::apimachinery::pkg::version::Info;
 use net::failure::Failure;
 use pki_certificates::fingerprints_without_parents;
@@ -14,7 +14,6 @@ use serde_json::json;
 use supervisor_flags::Release;
 use supervisor_runtime::config::HostPort;
 use supervisor_runtime::records::NotAVersion;
-use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::addon_reports::AddonReports;
 use super::round_error::{RoundError, with_timeout};
@@ -29,10 +28,6 @@ use crate::reconcile::Reconciler;
 use crate::reconcile::desired::{Desired, short_hash};
 use crate::reconcile::drift::Drift;
 
-/// How often the inputs are compared. They are files and watched objects, so this sends no request.
-const INPUT_INTERVAL: Duration = Duration::from_secs(5);
-/// Longest pause after a failure, before jitter.
-const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// Memory for the CA bundle in `kube-root-ca.crt`.
 const MAX_BUNDLE_BYTES: usize = 256 * 1024;
 
@@ -70,53 +65,57 @@ struct RoundState {
     rendered_from: Option<Variables>,
     /// Whether the last round has applied `objects`, and none has changed since.
     is_applied: bool,
-    /// Where to watch for changes to `objects`. A round that applies them sets it, and the loop
+    /// Where to watch for changes to `objects`. A round that applies them sets it, and the job
     /// then takes it.
     drift: Option<Drift>,
     addons: AddonReports,
+}
+
+/// The job that keeps the objects applied.
+struct Rounds<'a> {
+    support: &'a NodeSupport,
+    shared: &'a Shared,
+    reconciler: &'a Reconciler,
+    state: RoundState,
+    /// This stays pending until a round has set up watches.
+    object_changed: Fuse<LocalBoxFuture<'a, ()>>,
+}
+
+impl Job for Rounds<'_> {
+    async fn pass(&mut self) -> Next {
+        let Self { support, shared, reconciler, ref mut state, .. } = *self;
+        let result = support.round(reconciler, shared, state).await;
+        let failure = result.as_ref().err().map(|error| Failure::of(error));
+        checks::NODE_OBJECTS.report_failure(&support.registry, failure);
+
+        // The manifests wait for the first round, even if it had nothing to apply.
+        let has_compared_objects = state.drift.is_some();
+        if has_compared_objects || shared.objects.borrow().is_none() {
+            shared.objects.send_replace(Some(state.objects.clone()));
+        }
+        state.addons.refresh(support, shared, &state.objects).await;
+
+        if let Some(watches) = state.drift.take() {
+            self.object_changed = watches.wait(reconciler).boxed_local().fuse();
+        }
+        // The inputs are files and watched objects, so a round sends no request unless they have changed.
+        if result.is_ok() { Next::After(SOON) } else { Next::Retry(RETRY) }
+    }
+
+    /// A changed object does not shorten the pause, so a controller that fights back causes little load.
+    async fn woken(&mut self) {
+        (&mut self.object_changed).await;
+        self.state.is_applied = false;
+        pending::<()>().await;
+    }
 }
 
 impl NodeSupport {
     /// Applies the objects for nodes, and applies them again after each change. Runs forever.
     pub(in crate::nodes) async fn maintain_objects(&self, shared: &Shared) {
         let reconciler = Reconciler::new(self.server.clone(), self.identity.clone());
-        let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
-        let mut state = RoundState::default();
-        // This stays pending until a round has set up watches.
-        let mut object_changed = Box::pin(Fuse::terminated());
-
-        loop {
-            let pause = match self.round(&reconciler, shared, &mut state).await {
-                Ok(()) => {
-                    checks::NODE_OBJECTS.clear(&self.registry);
-                    backoff.reset();
-                    INPUT_INTERVAL
-                }
-                Err(failure) => {
-                    checks::NODE_OBJECTS.report_failure(&self.registry, Some(Failure::of(&failure)));
-                    backoff.next_delay()
-                }
-            };
-
-            // The manifests wait for the first round, even if it had nothing to apply.
-            let has_compared_objects = state.drift.is_some();
-            if has_compared_objects || shared.object_rounds.get() == 0 {
-                shared.objects.replace(state.objects.clone());
-                shared.object_rounds.update(|rounds| rounds + 1);
-            }
-            state.addons.refresh(self, shared, &state.objects).await;
-
-            if let Some(watches) = state.drift.take() {
-                object_changed.set(watches.wait(&reconciler).fuse());
-            }
-
-            let next_round = Instant::now() + pause;
-            if timeout_at(next_round, &mut object_changed).await.is_ok() {
-                state.is_applied = false;
-            }
-            // The pause is never shortened, so a controller that fights back causes little load.
-            sleep_until(next_round).await;
-        }
+        let (state, object_changed) = (RoundState::default(), Fuse::terminated());
+        job::run(Rounds { support: self, shared, reconciler: &reconciler, state, object_changed }).await;
     }
 
     /// Applies the objects if they or the inputs have changed.
