@@ -6,8 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use syn::Item;
+
 use super::finding::Finding;
-use super::rust_source::{code, is_identifier};
+use super::rust_source::{Import, Names, parse};
 use super::tree::Tree;
 
 /// Ends the resolution of an import that refers to itself, such as `use anyhow::anyhow`.
@@ -21,7 +23,6 @@ type Modules = BTreeMap<Path, Module>;
 /// For each file, the files that it depends on, each with one name as evidence.
 type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, String>>;
 
-#[derive(Default)]
 struct Module {
     file: String,
     /// What each imported or re-exported name stands for.
@@ -33,7 +34,11 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (root, _) in tree.rust_files().filter(|(path, _)| is_crate_root(path)) {
         let mut modules = Modules::new();
-        load(tree, root, &[], &mut modules);
+        if let Err(finding) = load(tree, root, &[], &mut modules) {
+            findings.push(finding);
+            continue;
+        }
+
         let of_files = cycles(&graph(&modules, usize::MAX), "file");
         // A cycle of files would be reported again for their top-level modules.
         if of_files.is_empty() && !FILES_ONLY.contains(&root) {
@@ -50,8 +55,8 @@ fn cycles(graph: &Graph<'_>, unit: &str) -> Vec<Finding> {
         if reported.contains(file) {
             continue;
         }
-        let step = |pair: &[&str]| format!("uses `{}` from {}", graph[pair[0]][pair[1]], pair[1]);
-        let steps = cycle.windows(2).map(step).collect::<Vec<_>>().join(", which ");
+        let step = |&[from, to]: &[&str; 2]| format!("uses `{}` from {to}", graph[from][to]);
+        let steps = cycle.array_windows().map(step).collect::<Vec<_>>().join(", which ");
         let message = format!("import cycle: this {unit} {steps}: move the shared items below their users");
         findings.push(Finding::new(file, message));
         reported.extend(cycle);
@@ -68,101 +73,41 @@ fn is_crate_root(path: &str) -> bool {
 }
 
 /// Reads the module in `file`, and the modules that it declares.
-fn load(tree: &Tree, file: &str, path: &[String], modules: &mut Modules) {
-    let Some(code) = tree.text(file).map(code) else { return };
-    let folder = ["/lib.rs", "/main.rs", "/mod.rs", ".rs"].iter().find_map(|it| file.strip_suffix(it));
-    let mut module = Module { file: file.to_owned(), ..Module::default() };
+fn load(tree: &Tree, file: &str, path: &[String], modules: &mut Modules) -> Result<(), Finding> {
+    let Some(text) = tree.text(file) else { return Ok(()) };
+    let source = parse(file, text)?;
 
-    let tokens = tokens(&code);
-    let mut rest = tokens.as_slice();
-    loop {
-        rest = match rest {
-            [] => break,
-            ["#", "[", "cfg", "(", "test", ")", "]", item @ ..] => after_item(item),
-            ["mod", name, ";", rest @ ..] => {
-                for ending in [".rs", "/mod.rs"] {
-                    let file = format!("{}/{name}{ending}", folder.unwrap_or_default());
-                    load(tree, &file, &child(path, name), modules);
-                }
-                rest
-            }
-            // Precise capturing, definitions, fields and methods name nothing from another module.
-            ["use", "<", rest @ ..] | ["fn" | ".", _, rest @ ..] => rest,
-            ["pub" | ")", "use", rest @ ..] => module.import(rest, Path::new(), false),
-            ["use", rest @ ..] => module.import(rest, Path::new(), true),
-            [first, after @ ..] => {
-                let (mut used, mut after) = (child(&[], first), after);
-                while let ["::", segment, more @ ..] = after {
-                    used.push((*segment).to_owned());
-                    after = more;
-                }
-                // A lone lowercase name that is not called is a variable.
-                if used.len() > 1 || first.starts_with(char::is_uppercase) || after.starts_with(&["("]) {
-                    module.used.insert(used);
-                }
-                after
-            }
+    let folder = ["/lib.rs", "/main.rs", "/mod.rs", ".rs"].iter().find_map(|it| file.strip_suffix(it));
+    for item in &source.items {
+        let Item::Mod(declared) = item else { continue };
+        let name = declared.ident.to_string();
+        for ending in [".rs", "/mod.rs"] {
+            load(
+                tree,
+                &format!("{}/{name}{ending}", folder.unwrap_or_default()),
+                &child(path, &name),
+                modules,
+            )?;
+        }
+    }
+
+    let Names { imports, used } = Names::of(&source);
+    let used = used.into_iter().map(|name| name.segments).collect();
+    let mut module = Module { file: file.to_owned(), aliases: BTreeMap::new(), used };
+    for Import { target, alias, is_reexport } in imports {
+        // The names behind a glob are unknown, so even a re-export counts as a use.
+        let Some(alias) = alias else {
+            module.used.insert(child(&target.segments, "*"));
+            continue;
         };
+        if !is_reexport {
+            module.used.insert(target.segments.clone());
+        }
+        module.aliases.insert(alias, target.segments);
     }
 
     modules.insert(path.to_vec(), module);
-}
-
-impl Module {
-    /// Reads one tree of a `use` declaration below `path`, and returns the tokens after it.
-    fn import<'a>(&mut self, mut rest: &'a [&'a str], mut path: Path, is_used: bool) -> &'a [&'a str] {
-        let mut alias = None;
-        loop {
-            rest = match rest {
-                [] | ["," | ";" | "}", ..] => break,
-                ["{", ..] => {
-                    while let ["{" | ",", inner @ ..] = rest {
-                        let is_last = inner.starts_with(&["}"]);
-                        rest = if is_last { inner } else { self.import(inner, path.clone(), is_used) };
-                    }
-                    return rest.get(1..).unwrap_or_default();
-                }
-                ["as", name, rest @ ..] => {
-                    alias = Some((*name).to_owned());
-                    rest
-                }
-                ["::" | "self", rest @ ..] => rest,
-                [segment, rest @ ..] => {
-                    path.push((*segment).to_owned());
-                    rest
-                }
-            };
-        }
-
-        // The names behind a glob are unknown, so even a re-export counts as a use.
-        let name = alias.or_else(|| path.last().cloned()).filter(|name| name != "*");
-        if is_used || name.is_none() {
-            self.used.insert(path.clone());
-        }
-        self.aliases.extend(name.map(|name| (name, path)));
-        rest
-    }
-}
-
-fn tokens(code: &str) -> Vec<&str> {
-    let (mut tokens, mut rest) = (Vec::new(), code.trim_start());
-    while let Some(first) = rest.chars().next() {
-        let word = rest.find(|it| !is_identifier(it)).unwrap_or(rest.len());
-        let (token, after) =
-            rest.split_at(if rest.starts_with("::") { 2 } else { word.max(first.len_utf8()) });
-        tokens.push(token);
-        rest = after.trim_start();
-    }
-    tokens
-}
-
-fn after_item<'a>(tokens: &'a [&'a str]) -> &'a [&'a str] {
-    let mut depth = 0;
-    let end = tokens.iter().position(|token| {
-        depth += i32::from("{([".contains(token)) - i32::from("})]".contains(token));
-        depth <= 0 && ";}".contains(token)
-    });
-    end.map_or(&[], |end| &tokens[end + 1..])
+    Ok(())
 }
 
 fn child(path: &[String], name: &str) -> Path {

@@ -2,7 +2,7 @@
 //! can generate any history. The promise also covers submodules.
 
 use super::finding::Finding;
-use super::rust_source::{code, is_identifier};
+use super::rust_source::{Name, Names, parse};
 use super::tree::Tree;
 
 /// The sentence in a module comment that makes the promise.
@@ -12,7 +12,8 @@ const PROMISE: &str = "No I/O.";
 pub(super) const IO_CRATES: [&str; 7] =
     ["tokio", "tokio_util", "kube", "etcd_client", "reqwest", "hyper", "hyper_util"];
 
-const CLOCKS: [&str; 4] = ["SystemTime", "Instant::now", "now_utc", "now_local"];
+/// Consecutive segments of the paths that read a clock.
+const CLOCKS: [&[&str]; 4] = [&["SystemTime"], &["Instant", "now"], &["now_utc"], &["now_local"]];
 
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -20,14 +21,20 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
         if !promises(text) && !parent_promises(tree, path) {
             continue;
         }
-        // Unit tests at the end of the file may use a runtime.
-        let product = text.split("\n#[cfg(test)]\nmod tests").next().unwrap_or_default();
-        for (index, line) in code(product).lines().enumerate() {
-            let imported = IO_CRATES.into_iter().find(|name| uses_crate(line, name));
-            let clock = CLOCKS.into_iter().find(|name| occurrences(line, name).next().is_some());
-            if let Some(name) = imported.or(clock) {
-                let message = format!("`{name}` in a module without I/O: pass the value as an argument");
-                findings.push(Finding::at(path, index + 1, message));
+        let names = match parse(path, text) {
+            Ok(file) => Names::of(&file),
+            Err(finding) => {
+                findings.push(finding);
+                continue;
+            }
+        };
+
+        let imported = names.imports.iter().map(|import| &import.target);
+        // A lone name in code is no crate.
+        for name in imported.chain(names.used.iter().filter(|name| name.segments.len() > 1)) {
+            if let Some(found) = io_in(name) {
+                let message = format!("`{found}` in a module without I/O: pass the value as an argument");
+                findings.push(Finding::at(path, name.line, message));
             }
         }
     }
@@ -51,21 +58,11 @@ fn promises(text: &str) -> bool {
     comment.join(" ").contains(PROMISE)
 }
 
-/// Matches `name::…` and `use name`, but not `other::name::…`.
-fn uses_crate(line: &str, name: &str) -> bool {
-    occurrences(line, name).any(|at| {
-        let (before, after) = (line[..at].trim_end(), line[at + name.len()..].trim_start());
-        let imported = before.ends_with("use") || before.ends_with("extern crate");
-        (after.starts_with("::") || imported) && !before.ends_with("::")
-    })
-}
-
-/// The offsets at which `word` occurs as a whole word.
-fn occurrences(line: &str, word: &str) -> impl Iterator<Item = usize> {
-    line.match_indices(word).map(|(at, _)| at).filter(|at| {
-        !line[..*at].chars().next_back().is_some_and(is_identifier)
-            && !line[at + word.len()..].chars().next().is_some_and(is_identifier)
-    })
+/// Returns the crate or the clock through which `name` does I/O.
+fn io_in(Name { segments, .. }: &Name) -> Option<String> {
+    let root = segments.first().filter(|root| IO_CRATES.contains(&root.as_str()));
+    let clock = CLOCKS.into_iter().find(|clock| segments.windows(clock.len()).any(|part| part == *clock));
+    root.cloned().or_else(|| clock.map(|clock| clock.join("::")))
 }
 
 #[cfg(test)]
@@ -83,10 +80,11 @@ mod tests {
         for line in [
             USES_TOKIO,
             "use kube as k;",
-            "let client = etcd_client::Client::connect();",
-            "let at = std::time::Instant::now();",
+            "fn f() { info!(at = ?Instant::now()); }",
+            "fn f() { let client = etcd_client::Client::connect(); }",
+            "fn f() { let at = std::time::Instant::now(); }",
             "use std::time::{Duration, SystemTime};",
-            "let now = OffsetDateTime::now_utc();",
+            "fn f() { let now = OffsetDateTime::now_utc(); }",
         ] {
             assert_eq!(findings(line), 1, "{line}");
         }

@@ -1,123 +1,196 @@
-//! Removes comments and string literals from Rust source, so that rules see only code.
+//! Parses Rust source for the rules, and lists the names that its code uses.
 
-/// Replaces comments and literals with spaces. Line numbers stay the same.
-pub(crate) fn code(text: &str) -> String {
-    let mut code = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(first) = rest.chars().next() {
-        let after_identifier = code.chars().next_back().is_some_and(is_identifier);
-        let skipped = match first {
-            '/' if rest.starts_with("//") => rest.find('\n').unwrap_or(rest.len()),
-            '/' if rest.starts_with("/*") => block_comment(rest),
-            '"' => string(rest),
-            'r' if !after_identifier => raw_string(rest),
-            '\'' => character(rest),
-            _ => 0,
-        };
-        if skipped == 0 {
-            code.push(first);
-            rest = &rest[first.len_utf8()..];
-        } else {
-            code.extend(rest[..skipped].chars().map(|character| if character == '\n' { '\n' } else { ' ' }));
-            rest = &rest[skipped..];
+use proc_macro2::{Delimiter, Ident, TokenStream, TokenTree};
+use syn::visit::{self, Visit};
+use syn::{Attribute, Expr, File, Item, ItemUse, UseTree, Visibility};
+
+use super::finding::Finding;
+
+/// A path such as `tokio::spawn`, as it is written.
+pub(super) struct Name {
+    pub(super) segments: Vec<String>,
+    pub(super) line: usize,
+}
+
+/// One name or glob of a `use` declaration.
+pub(super) struct Import {
+    pub(super) target: Name,
+    /// The name that it defines, or `None` for a glob.
+    pub(super) alias: Option<String>,
+    pub(super) is_reexport: bool,
+}
+
+/// What a file refers to.
+#[derive(Default)]
+pub(super) struct Names {
+    pub(super) imports: Vec<Import>,
+    /// The paths in code. A lone lowercase name that is not called is a variable, and is left out.
+    pub(super) used: Vec<Name>,
+}
+
+/// Parses the file `path`, and leaves out its tests.
+pub(super) fn parse(path: &str, text: &str) -> Result<File, Finding> {
+    let mut file = syn::parse_file(text).map_err(|error| {
+        Finding::at(path, error.span().start().line, format!("cannot parse this: {error}"))
+    })?;
+    file.items.retain(|item| !is_for_tests(item));
+    Ok(file)
+}
+
+fn is_for_tests(item: &Item) -> bool {
+    let attributes = match item {
+        Item::Const(item) => &item.attrs,
+        Item::Fn(item) => &item.attrs,
+        Item::Impl(item) => &item.attrs,
+        Item::Mod(item) => &item.attrs,
+        Item::Use(item) => &item.attrs,
+        _ => return false,
+    };
+    has_test_condition(attributes)
+}
+
+fn has_test_condition(attributes: &[Attribute]) -> bool {
+    let mut conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
+    conditions.any(|condition| condition.parse_args::<Ident>().is_ok_and(|name| name == "test"))
+}
+
+impl Names {
+    pub(super) fn of(file: &File) -> Self {
+        let mut names = Self::default();
+        names.visit_file(file);
+        names
+    }
+
+    fn add(&mut self, segments: &[&Ident], is_called: bool) {
+        let is_variable =
+            matches!(segments, [only] if !is_called && !only.to_string().starts_with(char::is_uppercase));
+        if !is_variable && !segments.is_empty() {
+            self.used.push(name(segments));
         }
     }
-    code
-}
 
-pub(crate) fn is_identifier(character: char) -> bool {
-    character.is_alphanumeric() || character == '_'
-}
-
-/// Block comments nest.
-fn block_comment(text: &str) -> usize {
-    let (mut depth, mut at) = (0_usize, 0);
-    while at < text.len() {
-        let rest = &text[at..];
-        if rest.starts_with("/*") {
-            depth += 1;
-            at += 2;
-        } else if rest.starts_with("*/") {
-            depth -= 1;
-            at += 2;
-            if depth == 0 {
-                return at;
+    fn add_imports(&mut self, prefix: &[&Ident], tree: &UseTree, is_reexport: bool) {
+        let (last, alias) = match tree {
+            UseTree::Path(path) => {
+                return self.add_imports(&[prefix, &[&path.ident]].concat(), &path.tree, is_reexport);
             }
-        } else {
-            at += rest.chars().next().map_or(1, char::len_utf8);
+            UseTree::Group(group) => {
+                for tree in &group.items {
+                    self.add_imports(prefix, tree, is_reexport);
+                }
+                return;
+            }
+            UseTree::Name(name) => (Some(&name.ident), None),
+            UseTree::Rename(rename) => (Some(&rename.ident), Some(&rename.rename)),
+            UseTree::Glob(_) => (None, None),
+        };
+
+        let segments: Vec<_> =
+            prefix.iter().copied().chain(last).filter(|segment| *segment != "self").collect();
+        let alias = last.and(alias.or(segments.last().copied())).map(Ident::to_string);
+        self.imports.push(Import { target: name(&segments), alias, is_reexport });
+    }
+
+    /// The arguments of a macro have no fixed grammar, so any names that `::` joins count as a path.
+    fn add_tokens(&mut self, tokens: TokenStream) {
+        let tokens: Vec<_> = tokens.into_iter().collect();
+        let mut rest = tokens.as_slice();
+        while let [first, after @ ..] = rest {
+            rest = match (first, after) {
+                (TokenTree::Group(group), _) => {
+                    self.add_tokens(group.stream());
+                    after
+                }
+                (TokenTree::Ident(first), _) => self.add_path_tokens(first, after),
+                // A range is followed by an expression, and a single dot by a field or a method.
+                (_, [second, after @ ..]) if is_punctuation(first, '.') && is_punctuation(second, '.') => {
+                    after
+                }
+                (_, [TokenTree::Ident(_), after @ ..]) if is_punctuation(first, '.') => after,
+                _ => after,
+            };
         }
     }
-    text.len()
+
+    /// Adds the path that begins with `first`, and returns the tokens after it.
+    fn add_path_tokens<'a>(&mut self, first: &Ident, mut rest: &'a [TokenTree]) -> &'a [TokenTree] {
+        let mut segments = vec![first];
+        while let [one, two, TokenTree::Ident(segment), after @ ..] = rest
+            && is_punctuation(one, ':')
+            && is_punctuation(two, ':')
+        {
+            segments.push(segment);
+            rest = after;
+        }
+
+        let is_called =
+            matches!(rest, [TokenTree::Group(group), ..] if group.delimiter() == Delimiter::Parenthesis);
+        self.add(&segments, is_called);
+        rest
+    }
 }
 
-fn string(text: &str) -> usize {
-    let mut escaped = false;
-    for (at, character) in text.char_indices().skip(1) {
-        match character {
-            _ if escaped => escaped = false,
-            '\\' => escaped = true,
-            '"' => return at + 1,
-            _ => {}
+impl Visit<'_> for Names {
+    fn visit_item_use(&mut self, item: &ItemUse) {
+        self.add_imports(&[], &item.tree, !matches!(item.vis, Visibility::Inherited));
+    }
+
+    fn visit_impl_item_fn(&mut self, function: &syn::ImplItemFn) {
+        if !has_test_condition(&function.attrs) {
+            visit::visit_impl_item_fn(self, function);
         }
     }
-    text.len()
-}
 
-/// The length of `r"…"` or `r#"…"#`, or 0 for an identifier that starts with r.
-fn raw_string(text: &str) -> usize {
-    let hashes = text[1..].bytes().take_while(|byte| *byte == b'#').count();
-    let opening = 1 + hashes;
-    if !text[opening..].starts_with('"') {
-        return 0;
+    fn visit_path(&mut self, path: &syn::Path) {
+        self.add(&segments_of(path), false);
+        visit::visit_path(self, path);
     }
-    let end = format!("\"{}", "#".repeat(hashes));
-    let content = &text[opening + 1..];
-    content.find(&end).map_or(text.len(), |at| opening + 1 + at + end.len())
-}
 
-/// The length of a character literal, or 0 for a lifetime.
-fn character(text: &str) -> usize {
-    let mut characters = text.char_indices().skip(1);
-    match (characters.next(), characters.next()) {
-        (Some((_, '\\')), Some((at, _))) => {
-            // The escaped character may itself be a quote.
-            let from = at + 1;
-            text.get(from..).and_then(|rest| rest.find('\'')).map_or(0, |quote| from + quote + 1)
+    fn visit_expr_call(&mut self, call: &syn::ExprCall) {
+        if let Expr::Path(function) = &*call.func
+            && let Some(name) = function.path.get_ident()
+        {
+            self.add(&[name], true);
         }
-        (Some(_), Some((at, '\''))) => at + 1,
-        _ => 0,
+        visit::visit_expr_call(self, call);
     }
+
+    fn visit_macro(&mut self, call: &syn::Macro) {
+        self.visit_path(&call.path);
+        self.add_tokens(call.tokens.clone());
+    }
+}
+
+fn segments_of(path: &syn::Path) -> Vec<&Ident> {
+    path.segments.iter().map(|segment| &segment.ident).collect()
+}
+
+fn name(segments: &[&Ident]) -> Name {
+    let line = segments.last().map_or(1, |last| last.span().start().line);
+    Name { segments: segments.iter().map(ToString::to_string).collect(), line }
+}
+
+fn is_punctuation(token: &TokenTree, wanted: char) -> bool {
+    matches!(token, TokenTree::Punct(found) if found.as_char() == wanted)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn words(text: &str) -> Vec<String> {
-        code(text).split_whitespace().map(str::to_owned).collect()
+    #[test]
+    fn paths_are_found_in_code_and_in_macros_but_not_in_text() {
+        let code =
+            "fn f(a: A) {\n// b::c\ng(a.h(), \"d::e\");\nselect! { _ = i::j(a.k()) => L { ..m::n() } } }";
+        let used = Names::of(&parse("a.rs", code).unwrap()).used;
+
+        let found: Vec<_> =
+            used.iter().map(|name| format!("{} {}", name.line, name.segments.join("::"))).collect();
+        assert_eq!(found, ["1 A", "3 g", "4 i::j", "4 L", "4 m::n"]);
     }
 
     #[test]
-    fn comments_are_removed_and_lines_are_kept() {
-        let text = "a // tokio\n/* tokio /* nested */ kube */ b\nc";
-        assert_eq!(words(text), ["a", "b", "c"]);
-        assert_eq!(code(text).lines().count(), 3);
-    }
-
-    #[test]
-    fn strings_are_removed() {
-        assert_eq!(words(r#"x = "a \" tokio" ;"#), ["x", "=", ";"]);
-        assert_eq!(words(r##"x = r#"a " tokio"# ;"##), ["x", "=", ";"]);
-        assert_eq!(words("x = b\"tokio\" ;"), ["x", "=", "b", ";"]);
-        assert_eq!(words("for r in row"), ["for", "r", "in", "row"]);
-    }
-
-    #[test]
-    fn quotes_in_characters_open_no_string() {
-        assert_eq!(
-            words(r#"match c { '"' => tokio , '\'' => kube , '\u{7f}' => x }"#).join(" "),
-            "match c { => tokio , => kube , => x }"
-        );
-        assert_eq!(words("fn f<'a>(x: &'a str) {}"), ["fn", "f<'a>(x:", "&'a", "str)", "{}"]);
+    fn a_syntax_error_is_a_finding() {
+        assert_eq!(parse("a.rs", "fn a() {}\nlet b;").err().unwrap().line, Some(2));
     }
 }

@@ -1,10 +1,14 @@
 //! Rule: an error that leaves its module has a type, so that callers can match it and keep its causes.
 //!
-//! The rule reads the source as text. It checks the return types of functions with any `pub` and of
-//! trait methods. It also checks all type aliases, because an alias could hide such a return type.
+//! The rule checks the return types of functions with any `pub` and of trait methods. It also checks
+//! all type aliases, because an alias could hide such a return type.
+
+use proc_macro2::Ident;
+use syn::visit::{self, Visit};
+use syn::{GenericArgument, PathArguments, ReturnType, Signature, Type, Visibility};
 
 use super::finding::Finding;
-use super::rust_source::{code, is_identifier};
+use super::rust_source::parse;
 use super::tree::Tree;
 
 const FOLDERS: [&str; 2] = ["crates/", "bin/"];
@@ -13,23 +17,12 @@ const MESSAGE: &str = "this error is a string: use a `thiserror` type, or an enu
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.rust_files().filter(|(path, _)| is_product(path)) {
-        let code = code(text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default());
-        let mut rest = code.as_str();
-        let mut in_trait = false;
-        for (index, line) in code.split_inclusive('\n').enumerate() {
-            let has_word = |word: &str| line.split_whitespace().any(|it| it == word);
-            // rustfmt indents the methods of a trait, and puts its closing brace into the first column.
-            if has_word("trait") {
-                in_trait = !line.contains('}');
-            } else if line.starts_with('}') {
-                in_trait = false;
-            }
-            let is_exported = has_word("fn") && (in_trait || line.trim_start().starts_with("pub"));
-            if (is_exported || has_word("type")) && has_string_error(declared_type(rest)) {
-                findings.push(Finding::at(path, index + 1, MESSAGE));
-            }
-            rest = &rest[line.len()..];
+        let mut offenders = Offenders::default();
+        match parse(path, text) {
+            Ok(file) => offenders.visit_file(&file),
+            Err(finding) => findings.push(finding),
         }
+        findings.extend(offenders.lines.into_iter().map(|line| Finding::at(path, line, MESSAGE)));
     }
     findings
 }
@@ -39,39 +32,80 @@ fn is_product(path: &str) -> bool {
         && !path.split('/').any(|part| part == "tests" || part == "tests.rs")
 }
 
-/// Returns the return type of the function, or the definition of the alias, at the start of `item`.
-fn declared_type(item: &str) -> &str {
-    let signature = &item[..find_outside_brackets(item, &['{', ';']).unwrap_or(item.len())];
-    find_outside_brackets(signature, &['-', '=']).map_or("", |start| &signature[start..])
+/// Finds the items that export a string as their error.
+#[derive(Default)]
+struct Offenders {
+    lines: Vec<usize>,
 }
 
-/// Returns whether a type contains `Result<_, String>` or `Result<_, &str>` at any depth.
-fn has_string_error(declared: &str) -> bool {
-    let mut errors = declared.match_indices("Result<").filter_map(|(start, name)| {
-        let arguments = &declared[start + name.len()..];
-        let after_first = arguments[find_outside_brackets(arguments, &[',', '>'])?..].strip_prefix(',')?;
-        after_first.split([',', '>']).next()
-    });
-    errors.any(|error| {
-        let last_word = error.trim().rsplit(|it| !is_identifier(it)).next();
-        !error.contains(['<', '(']) && matches!(last_word, Some("String" | "str"))
-    })
-}
-
-/// Returns the byte offset of the first of `wanted` that is not inside `()`, `[]` or `<>`.
-fn find_outside_brackets(text: &str, wanted: &[char]) -> Option<usize> {
-    let mut depth = 0_usize;
-    for (at, character) in text.char_indices() {
-        match character {
-            // An arrow closes no bracket.
-            '>' if text[..at].ends_with('-') => {}
-            _ if depth == 0 && wanted.contains(&character) => return Some(at),
-            '(' | '[' | '<' => depth += 1,
-            ')' | ']' | '>' => depth = depth.saturating_sub(1),
-            _ => {}
+impl Offenders {
+    fn check_type(&mut self, name: &Ident, declared: &Type) {
+        let mut found = StringError::default();
+        found.visit_type(declared);
+        if found.exists {
+            self.lines.push(name.span().start().line);
         }
     }
-    None
+
+    fn check_function(&mut self, signature: &Signature) {
+        if let ReturnType::Type(_, returned) = &signature.output {
+            self.check_type(&signature.ident, returned);
+        }
+    }
+}
+
+impl Visit<'_> for Offenders {
+    fn visit_item_fn(&mut self, function: &syn::ItemFn) {
+        if !matches!(function.vis, Visibility::Inherited) {
+            self.check_function(&function.sig);
+        }
+    }
+
+    fn visit_impl_item_fn(&mut self, method: &syn::ImplItemFn) {
+        if !matches!(method.vis, Visibility::Inherited) {
+            self.check_function(&method.sig);
+        }
+    }
+
+    fn visit_trait_item_fn(&mut self, method: &syn::TraitItemFn) {
+        self.check_function(&method.sig);
+    }
+
+    fn visit_item_type(&mut self, alias: &syn::ItemType) {
+        self.check_type(&alias.ident, &alias.ty);
+    }
+
+    fn visit_impl_item_type(&mut self, alias: &syn::ImplItemType) {
+        self.check_type(&alias.ident, &alias.ty);
+    }
+}
+
+/// Looks for `Result<_, String>` and `Result<_, &str>` at any depth of a type.
+#[derive(Default)]
+struct StringError {
+    exists: bool,
+}
+
+impl Visit<'_> for StringError {
+    fn visit_path_segment(&mut self, segment: &syn::PathSegment) {
+        if segment.ident == "Result"
+            && let PathArguments::AngleBracketed(arguments) = &segment.arguments
+            && let Some(GenericArgument::Type(error)) = arguments.args.get(1)
+        {
+            self.exists |= is_string(error);
+        }
+        visit::visit_path_segment(self, segment);
+    }
+}
+
+fn is_string(declared: &Type) -> bool {
+    match declared {
+        Type::Reference(reference) => is_string(&reference.elem),
+        Type::Path(named) => {
+            named.path.segments.last().is_some_and(|last| last.ident == "String" || last.ident == "str")
+        }
+        _ => false,
+    }
 }
 
 #[cfg(test)]
