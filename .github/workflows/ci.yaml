@@ -25,7 +25,7 @@ jobs:
       # A job that times out is cancelled and saves no cache, so this step times out first.
       - name: Run the checks
         timeout-minutes: 90
-        run: sudo --preserve-env env "PATH=$PATH" bash .ci/run
+        run: sudo --preserve-env env "PATH=$PATH" PILOTHOUSE_FROM_SOURCE=false bash .ci/run
       - uses: ./.github/actions/save-cache
         if: ${{ !cancelled() && env.CACHE_KEY }}
 

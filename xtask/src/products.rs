@@ -28,8 +28,8 @@ fn in_pods(workspace: &Workspace) -> impl Iterator<Item = &Package> {
 /// Builds all binaries into [`debug_directory`], with the same features as `cargo test`.
 pub(crate) fn debug_build(workspace: &Workspace) -> Command {
     let mut command = program::cargo();
-    // There are no examples. Selecting them enables the features of dev-dependencies, so that
-    // `cargo test` does not compile everything a second time.
+    // Selecting the examples enables the features of dev-dependencies, so that `cargo test` does not
+    // compile everything a second time. Each example requires a feature, so none is built.
     command.args(["build", "--workspace", "--examples"]);
     command.args(workspace.products().flat_map(|package| ["--bin", &package.name]));
     command
@@ -37,6 +37,11 @@ pub(crate) fn debug_build(workspace: &Workspace) -> Command {
 
 pub(crate) fn debug_directory(workspace: &Workspace) -> PathBuf {
     workspace.target_directory.join("debug")
+}
+
+/// The `pilothouse` command of [`debug_build`].
+pub(crate) fn debug_command(workspace: &Workspace) -> PathBuf {
+    debug_directory(workspace).join(CLI)
 }
 
 /// Links the debug build and the management cluster tool statically, into [`demo_directory`].

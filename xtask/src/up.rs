@@ -1,30 +1,21 @@
 //! `cargo xtask up` and `cargo xtask env`: from a fresh clone to a running control plane.
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 
 use crate::cargo_metadata::Workspace;
-use crate::components::{self, DEFAULT_KUBERNETES, Release};
+use crate::components::{self, DEFAULT_KUBERNETES, Origin, Release};
 use crate::steps::{self, Steps};
 use crate::{products, program};
-
-/// The exit code of `pilothouse download` when a host cannot be reached (`EX_UNAVAILABLE`).
-const UNREACHABLE: i32 = 69;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     /// Kubernetes version: 1.35 to 1.38. An existing control plane is upgraded to it.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
-    /// Build Kubernetes and etcd from source without trying to download them. Needs Go.
-    #[arg(long, env = "PILOTHOUSE_FROM_SOURCE", value_parser = clap::builder::BoolishValueParser::new())]
-    from_source: bool,
-    /// Download Kubernetes and etcd from this mirror instead of the official hosts.
-    #[arg(long, value_name = "URL")]
-    mirror: Option<String>,
+    #[command(flatten)]
+    origin: Origin,
     /// Flags for `pilothouse up`, such as --detach. Put them after the options below. They are
     /// listed in docs/reference/flags.md.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "FLAGS")]
@@ -44,17 +35,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
     let needs_components =
         !["--components", "--help", "-h"].into_iter().any(|flag| arguments.passes_on(flag));
-    let downloads = needs_components && !arguments.from_source;
+    let downloads = needs_components && !arguments.origin.from_source;
     let mut steps = Steps::new(if downloads { 3 } else { 2 });
 
     let workspace = Workspace::read()?;
     let build_pilothouse = || program::run(&mut products::debug_build(&workspace));
     let build_components = || components::ensure_minimal(&release);
-    let pilothouse = pilothouse(&workspace);
+    let pilothouse = products::debug_command(&workspace);
     let mut up = program::in_current_directory(&pilothouse);
     up.arg("up");
 
-    if needs_components && arguments.from_source {
+    if needs_components && arguments.origin.from_source {
         steps.start(steps::BUILD_ALL);
         let ((), directory) = steps::in_parallel(build_pilothouse, build_components)?;
         up.arg("--components").arg(directory);
@@ -66,7 +57,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if downloads {
         steps.start(steps::GET_COMPONENTS);
         up.arg("--components")
-            .arg(arguments.download(&pilothouse, &release)?.map_or_else(build_components, Ok)?);
+            .arg(arguments.origin.download(&pilothouse, &release)?.map_or_else(build_components, Ok)?);
     }
 
     steps.start(steps::START);
@@ -74,13 +65,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 }
 
 pub(crate) fn env(arguments: &EnvArguments) -> Result<()> {
-    let pilothouse = pilothouse(&Workspace::read()?);
+    let pilothouse = products::debug_command(&Workspace::read()?);
     ensure!(pilothouse.exists(), "{} is not built yet: run `cargo xtask up` first", pilothouse.display());
     Err(program::exec(program::in_current_directory(pilothouse).arg("env").args(&arguments.flags)))
-}
-
-fn pilothouse(workspace: &Workspace) -> PathBuf {
-    products::debug_directory(workspace).join("pilothouse")
 }
 
 impl Arguments {
@@ -97,29 +84,10 @@ impl Arguments {
             None => Ok(()),
         }
     }
-
-    /// Downloads the release binaries and returns their directory, or `None` if the official hosts
-    /// cannot be reached. Any other failure, such as a wrong checksum, is an error.
-    fn download(&self, pilothouse: &Path, release: &Release) -> Result<Option<PathBuf>> {
-        let mut command = program::in_current_directory(pilothouse);
-        command.args(["download", "--kubernetes", &release.kubernetes_version]);
-        command.args(self.mirror.iter().flat_map(|mirror| ["--mirror", mirror]));
-        let output = command.stderr(Stdio::inherit()).output().context("cannot run `pilothouse download`")?;
-        match output.status.code() {
-            Some(0) => Ok(Some(String::from_utf8(output.stdout)?.trim_end().into())),
-            Some(UNREACHABLE) if self.mirror.is_none() => {
-                eprintln!("Building {release} from source instead.");
-                Ok(None)
-            }
-            _ => bail!("the download failed: run the command again, or build with --from-source"),
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use clap::Parser;
 
     use super::*;
@@ -145,7 +113,7 @@ mod tests {
     fn own_options_come_first() {
         let first = parse(&["--kubernetes", "1.36", "--from-source", "--detach"]);
         first.check_order().unwrap();
-        assert_eq!((first.kubernetes.as_str(), first.from_source), ("1.36", true));
+        assert_eq!((first.kubernetes.as_str(), first.origin.from_source), ("1.36", true));
         assert_eq!(first.flags, ["--detach"]);
         let error = parse(&["--detach", "--kubernetes=1.36"]).check_order().unwrap_err();
         assert_eq!(error.to_string(), "put --kubernetes before the flags for `pilothouse up`");
@@ -156,21 +124,5 @@ mod tests {
         assert!(!parse(&["--name", "a"]).passes_on("--components"));
         assert!(parse(&["--components", "somewhere"]).passes_on("--components"));
         assert!(parse(&["--components=somewhere"]).passes_on("--components"));
-    }
-
-    #[test]
-    #[expect(clippy::disallowed_methods, reason = "a fixture in a temporary directory")]
-    fn only_unreachable_official_hosts_fall_back_to_the_source_build() {
-        let directory = tempfile::tempdir().unwrap();
-        let download = |line: &[&str], script: &str| {
-            let fake = directory.path().join("fake-pilothouse");
-            std::fs::write(&fake, format!("#!/bin/sh\n{script}\n")).unwrap();
-            std::fs::set_permissions(&fake, std::fs::Permissions::from_mode(0o755)).unwrap();
-            parse(line).download(&fake, &Release::pinned(DEFAULT_KUBERNETES).unwrap())
-        };
-        assert_eq!(download(&[], "echo /cache/dir").unwrap(), Some("/cache/dir".into()));
-        assert_eq!(download(&[], "exit 69").unwrap(), None);
-        download(&[], "exit 1").unwrap_err();
-        download(&["--mirror", "http://127.0.0.1:1"], "exit 69").unwrap_err();
     }
 }

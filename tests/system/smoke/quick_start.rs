@@ -16,7 +16,6 @@ async fn the_quick_start_in_the_readme_works() {
     let plane = LocalPlane::planned(&[]);
     let script = bash(&manual_block("quick-start"))
         .working_directory(repository_root())
-        .environment("PILOTHOUSE_FROM_SOURCE", "1")
         .environment("PILOTHOUSE_NAME", "test")
         .environment("PILOTHOUSE_STATE_DIR", plane.state_directory())
         .environment("PILOTHOUSE_PORT", plane.port().to_string());

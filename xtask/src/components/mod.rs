@@ -6,6 +6,7 @@
 mod build;
 mod cache;
 mod go_module;
+mod origin;
 mod quick;
 mod recipe;
 mod release;
@@ -15,6 +16,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 pub(crate) use build::module_directory;
+pub(crate) use origin::Origin;
 pub(crate) use release::{Release, pins};
 pub(crate) use set::Tools;
 

@@ -118,7 +118,7 @@ const UPGRADE_FROM: &str = "PILOTHOUSE_UPGRADE_FROM";
 /// Programs that are installed or built for a test. They are provided in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fixture {
-    /// The binaries of `cargo xtask up`.
+    /// Our binaries as `cargo xtask up` builds them. The suite adds the upstream binaries that it would use.
     DebugBinaries,
     /// The binaries of the images, and all upstream control plane binaries.
     StaticBinaries,
@@ -230,7 +230,6 @@ impl Fixture {
         match self {
             DebugBinaries => {
                 program::run(&mut products::debug_build(workspace))?;
-                command.env("PILOTHOUSE_COMPONENTS", components::ensure_minimal(release)?);
                 command.env("PILOTHOUSE_BINARIES", products::debug_directory(workspace));
             }
             StaticBinaries => use_static_binaries(command, workspace, release)?,

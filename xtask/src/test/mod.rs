@@ -22,7 +22,7 @@ use selection::{Long, Selection};
 use suites::{Context, Plan, Suite};
 
 use crate::cargo_metadata::Workspace;
-use crate::components::{self, DEFAULT_KUBERNETES, Release};
+use crate::components::{self, DEFAULT_KUBERNETES, Origin, Release};
 use crate::requirements::{self, Need};
 use crate::scratch::Scratch;
 use crate::steps::{self, Steps};
@@ -39,6 +39,8 @@ pub(crate) struct Arguments {
     /// Kubernetes version: 1.35 to 1.38. The hosted and release suites always run the default.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
+    #[command(flatten)]
+    origin: Origin,
     /// Parts of test names, such as `etcd::`, and options such as --skip, --list and --ignored.
     #[arg(last = true, value_name = "TEST ARGUMENTS")]
     words: Vec<String>,
@@ -56,7 +58,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         selection.options.join(" ")
     );
     if !selection.only_lists {
-        check_before_building(&suites, &release)?;
+        check_before_building(&suites, &release, &arguments.origin)?;
     }
 
     let mut steps = Steps::new(if selection.only_lists { 1 } else { 1 + suites.len() });
@@ -66,13 +68,20 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let needs_all_suites = [Suite::Chart, Suite::Local, Suite::Hosted, Suite::Release]
         .iter()
         .any(|suite| suites.contains(suite));
-    let context =
-        Context { release, workspace, scratch: scratch.path(), selection: &selection, needs_all_suites };
+    let context = Context {
+        release,
+        origin: &arguments.origin,
+        workspace,
+        scratch: scratch.path(),
+        selection: &selection,
+        needs_all_suites,
+    };
 
     let build_tests = || suites.iter().map(|suite| context.plan(*suite)).collect::<Result<Vec<_>>>();
     // With a filter, only the built tests show whether a control plane is needed.
     let runs_smoke = suites.contains(&Suite::Smoke) && !selection.is_narrowed() && !selection.only_lists;
-    let build_components = || runs_smoke.then(|| components::ensure_minimal(&context.release)).transpose();
+    let needs_build = runs_smoke && arguments.origin.from_source;
+    let build_components = || needs_build.then(|| components::ensure_minimal(&context.release)).transpose();
     let (plans, _) = steps::in_parallel(build_tests, build_components)?;
 
     let selected: Vec<_> = plans.iter().flat_map(|plan| &plan.tests).collect();
@@ -97,11 +106,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 }
 
 /// Checks what xtask cannot install, so that the error does not come after minutes of compiling.
-fn check_before_building(suites: &BTreeSet<Suite>, release: &Release) -> Result<()> {
+fn check_before_building(suites: &BTreeSet<Suite>, release: &Release, origin: &Origin) -> Result<()> {
     if [Suite::Local, Suite::Hosted, Suite::Release].iter().any(|suite| suites.contains(suite)) {
         requirements::ensure(&[Need::Root])?;
     }
-    if suites.iter().any(|suite| !matches!(suite, Suite::Unit | Suite::Lint | Suite::Macos)) {
+    let needs_go = |suite: &Suite| match suite {
+        Suite::Unit | Suite::Lint | Suite::Macos => false,
+        Suite::Smoke => origin.from_source,
+        _ => true,
+    };
+    if suites.iter().any(needs_go) {
         requirements::ensure_go(&components::minimum_go(release)?)?;
     }
     Ok(())

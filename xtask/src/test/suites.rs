@@ -15,7 +15,7 @@ use super::runner::{self, Runner};
 use super::selection::{self, Long, Selection, Test};
 use super::{install, lint, macos, release, stores};
 use crate::cargo_metadata::Workspace;
-use crate::components::{DEFAULT_KUBERNETES, Release};
+use crate::components::{self, DEFAULT_KUBERNETES, Origin, Release};
 use crate::requirements::Need;
 use crate::steps::Step;
 use crate::{chart, products, program, scratch};
@@ -32,7 +32,7 @@ pub(super) enum Suite {
     Unit,
     /// Formatting, conventions, shellcheck, clippy, rustdoc and licenses
     Lint,
-    /// Start, failover and restart of a real control plane. Needs Go
+    /// Start, failover and restart of a real control plane
     Smoke,
     /// Helm chart checks without nodes. Needs Go
     Chart,
@@ -110,6 +110,7 @@ impl Plan {
 /// The settings that all suites of a run share.
 pub(super) struct Context<'a> {
     pub(super) release: Release,
+    pub(super) origin: &'a Origin,
     pub(super) workspace: Workspace,
     /// The directory for the temporary files of tests.
     pub(super) scratch: &'a Path,
@@ -185,8 +186,18 @@ impl Context<'_> {
         let default = Release::pinned(DEFAULT_KUBERNETES)?;
         let release = if matches!(suite, Suite::Hosted | Suite::Release) { &default } else { &self.release };
         let mut command = self.cargo_test(suite);
-        for fixture in fixtures_of(names(tests)) {
+        let fixtures = fixtures_of(names(tests));
+        for fixture in &fixtures {
             fixture.provide(&mut command, &self.workspace, release)?;
+        }
+
+        if fixtures.contains(&Fixture::DebugBinaries) {
+            let downloaded = self.origin.download(&products::debug_command(&self.workspace), release)?;
+            self.origin.pass_on(&mut command, downloaded.is_some());
+            command.env(
+                "PILOTHOUSE_COMPONENTS",
+                downloaded.map_or_else(|| components::ensure_minimal(release), Ok)?,
+            );
         }
         Ok(command)
     }
