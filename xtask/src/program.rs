@@ -56,7 +56,7 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
 pub(crate) fn combined_output(command: &mut Command) -> Result<String> {
     let output =
         command.stdin(Stdio::null()).output().with_context(|| format!("cannot start `{}`", line(command)))?;
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let text = String::from_utf8_lossy_owned([output.stdout, output.stderr].concat());
     if !output.status.success() {
         bail!("`{}` failed: {}\n{}", line(command), output.status, text.trim_end());
     }

@@ -333,7 +333,7 @@ fn aligned(instances: &[&InstanceStatus], columns: &[Column], now: OffsetDateTim
         // Writing to a Vec cannot fail.
         let _ = writeln!(writer, "{line}");
     }
-    String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
+    String::from_utf8_lossy_owned(writer.into_inner().unwrap_or_default())
 }
 
 /// Formats the facts that are no problems, and do not fit into the table.

@@ -167,5 +167,5 @@ fn run_manifest(root: &Path, name: &str, overrides: &[String]) -> Child {
 async fn run(spawn: Spawn) -> String {
     let captured = capture(&spawn.allow_any_thread(), TIMEOUT).await.expect("the program runs");
     assert_eq!(captured.exit, ChildExit::Exited(0), "{}", String::from_utf8_lossy(&captured.stderr));
-    String::from_utf8_lossy(&captured.stdout).into_owned()
+    String::from_utf8_lossy_owned(captured.stdout)
 }

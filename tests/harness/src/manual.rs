@@ -60,11 +60,11 @@ fn blocks(markdown: &str) -> Vec<Block<'_>> {
         if let Some(language) = content.strip_prefix("```") {
             let indentation = &line[..line.len() - line.trim_start().len()];
             let body = lines.by_ref().take_while(|it| it.trim() != "```");
-            let text = body.flat_map(|it| [it.strip_prefix(indentation).unwrap_or(it), "\n"]).collect();
+            let text = body.flat_map(|it| [it.trim_prefix(indentation), "\n"]).collect();
             blocks.push(Block { marker, language, text });
         }
         if !content.is_empty() {
-            marker = content.strip_prefix("<!-- test: ").and_then(|rest| rest.strip_suffix(" -->"));
+            marker = content.strip_circumfix("<!-- test: ", " -->");
         }
     }
     blocks

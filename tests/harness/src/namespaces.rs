@@ -44,7 +44,7 @@ pub async fn shell(line: &str) -> String {
     let spawn = Spawn::new("/bin/sh").arguments(["-ec", line]).allow_any_thread();
     let captured = capture(&spawn, Duration::from_secs(20)).await.expect("the shell runs");
     assert_eq!(captured.exit, ChildExit::Exited(0), "{line}: {captured:?}");
-    String::from_utf8_lossy(&captured.stdout).into_owned()
+    String::from_utf8_lossy_owned(captured.stdout)
 }
 
 #[cfg(test)]

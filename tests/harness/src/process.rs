@@ -154,7 +154,7 @@ impl Process {
     /// The output of the process and its children, from all starts.
     #[must_use]
     pub fn log(&self) -> String {
-        String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy_owned(std::fs::read(&self.log).unwrap_or_default())
     }
 
     /// The end of the log, without etcd's info lines.
@@ -209,7 +209,7 @@ pub fn kill_if_running(pid: impl Into<Option<u32>>) {
 /// terminates it.
 pub async fn output_of(spawn: Spawn, timeout: Duration) -> (i32, String) {
     let captured = capture(&spawn.allow_any_thread(), timeout).await.expect("the command finishes");
-    let output = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
+    let output = String::from_utf8_lossy_owned([captured.stdout, captured.stderr].concat());
     match captured.exit {
         ChildExit::Exited(code) => (code, output),
         ChildExit::Signaled(signal) => panic!("signal {signal} terminated the command: {output}"),

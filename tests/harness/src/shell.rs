@@ -70,7 +70,7 @@ pub async fn run_in(
         .allow_any_thread();
     let spawn = environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
     let captured = capture(&spawn, TIMEOUT).await.expect("the commands exit before the timeout");
-    let output = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
+    let output = String::from_utf8_lossy_owned([captured.stdout, captured.stderr].concat());
     assert_eq!(captured.exit, ChildExit::Exited(0), "{commands}\n{output}");
     output
 }

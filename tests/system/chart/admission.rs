@@ -68,10 +68,10 @@ impl Management {
 
     fn run(&self, command: &mut Command) -> String {
         let output = command.env("KUBECONFIG", self.plane.kubeconfig()).output().expect("it starts");
-        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        let stderr = String::from_utf8_lossy_owned(output.stderr);
         assert!(output.status.success(), "{command:?}: {stderr}");
         assert!(!stderr.contains("would violate PodSecurity"), "{command:?}: {stderr}");
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        String::from_utf8_lossy_owned(output.stdout)
     }
 
     /// Waits for `count` Pods of the release. Pod Security is only enforced when Pods are created.
@@ -271,11 +271,7 @@ async fn helm_test_waits_for_the_control_plane_and_passes() {
             }
         }
         let output = command.output().expect("kubectl starts");
-        if output.status.success() {
-            Ok(())
-        } else {
-            Err(String::from_utf8_lossy(&output.stderr).into_owned())
-        }
+        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy_owned(output.stderr)) }
     };
 
     // The main container needs a release, so the `local` and `hosted` suites run it.

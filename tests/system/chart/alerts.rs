@@ -45,7 +45,7 @@ fn promtool(rules: &Value, tests: &str) -> Result<()> {
     for arguments in [["check", "rules", "rules.json"], ["test", "rules", "alerts.yaml"]] {
         let output = Command::new("promtool").args(arguments).current_dir(&directory).output();
         let output = output.context("cannot start promtool")?;
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let text = String::from_utf8_lossy_owned([output.stdout, output.stderr].concat());
         ensure!(output.status.success(), "promtool {arguments:?}: {text}");
     }
     Ok(())

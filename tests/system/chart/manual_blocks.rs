@@ -95,7 +95,7 @@ impl Terminal {
             .output()
             .unwrap();
 
-        let output = String::from_utf8_lossy(&[ran.stderr, ran.stdout].concat()).into_owned();
+        let output = String::from_utf8_lossy_owned([ran.stderr, ran.stdout].concat());
         assert!(ran.status.success(), "the block has closed the terminal:\n{block}{output}");
         let calls = self.read("calls").lines().map(str::to_owned).collect();
         Pasted { succeeded: output.ends_with("status 0\n"), calls, output }

@@ -118,8 +118,10 @@ async fn upgrades_through_every_minor_version_and_rejects_skips() {
 
 /// Upgrades Kubernetes and then etcd, from the oldest version to the newest.
 async fn upgrade_all_versions(plane: &HostedPlane<'_>, tenant: &Tenant, versions: &[ComponentVersions]) {
-    let steps: Vec<Upgrade<'_>> =
-        versions.windows(2).map(|pair| Upgrade { plane, tenant, older: &pair[0], newer: &pair[1] }).collect();
+    let steps: Vec<Upgrade<'_>> = versions
+        .array_windows()
+        .map(|[one, next]| Upgrade { plane, tenant, older: one, newer: next })
+        .collect();
     let first = steps[0];
     first.recorded(first.older).await;
     timed("broken upgrades", Box::pin(first.roll_back_broken_upgrades())).await;

@@ -60,7 +60,7 @@ impl Sidebar {
 
 /// Reads `- [TITLE](LINK)`.
 fn list_item(line: &str) -> Option<(&str, &str)> {
-    line.strip_prefix("- [")?.strip_suffix(')')?.split_once("](")
+    line.strip_circumfix("- [", ')')?.split_once("](")
 }
 
 #[cfg(test)]

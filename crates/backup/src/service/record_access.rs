@@ -68,7 +68,7 @@ fn memo_file(context: &Context) -> PathBuf {
 
 fn read_optional(path: &Path) -> Result<Option<String>, Error> {
     match base_fs::read_limited(path, MAX_FILE_BYTES) {
-        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy_owned(bytes))),
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error.into()),
     }

@@ -158,7 +158,7 @@ fn virtual_host(endpoint: &str, bucket: &str) -> Option<String> {
     let mut url = Url::parse(endpoint).ok()?;
     let label = format!("{bucket}.");
     let domain = url.domain()?;
-    let host = [&label, domain.strip_prefix(&label).unwrap_or(domain)].concat();
+    let host = [&label, domain.trim_prefix(&label)].concat();
     url.set_host(Some(&host)).ok()?;
     Some(url.as_str().trim_end_matches('/').to_owned())
 }

@@ -152,7 +152,7 @@ impl Catalog {
     pub fn plan(&self, source: Option<&str>, target: Target) -> Result<Plan, PlanError> {
         let selected = self.select(source)?;
         // A timeline with another lineage is another cluster's, whatever times its names claim.
-        let has_several_lineages = selected.windows(2).any(|pair| pair[0].lineage != pair[1].lineage);
+        let has_several_lineages = selected.array_windows().any(|[one, next]| one.lineage != next.lineage);
 
         let mut newest_error = None;
         for (index, &timeline) in selected.iter().enumerate().rev() {

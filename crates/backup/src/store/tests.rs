@@ -239,7 +239,7 @@ proptest! {
         let covered = timeline.covers().flat_map(|(_, covered)| covered);
         let rest = without(&timeline, &covered.map(|segment| segment.name.path()).collect::<Vec<_>>());
         prop_assert_eq!(restorable(&rest), restorable(&timeline));
-        prop_assert!(rest.segments.windows(2).all(|it| it[0].name.first < it[1].name.first && it[0].name.last < it[1].name.last));
+        prop_assert!(rest.segments.array_windows().all(|[one, next]| one.name.first < next.name.first && one.name.last < next.name.last));
     }
 
     #[test]

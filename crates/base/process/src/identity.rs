@@ -178,7 +178,7 @@ fn parse_stat(content: &str) -> Option<Stat> {
 /// exited during the read.
 fn read_proc(path: &str) -> Result<Option<String>, IdentityError> {
     match std::fs::read(path) {
-        Ok(content) => Ok(Some(String::from_utf8_lossy(&content).into_owned())),
+        Ok(content) => Ok(Some(String::from_utf8_lossy_owned(content))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) if error.raw_os_error() == Some(nix::libc::ESRCH) => Ok(None),
         Err(source) => Err(IdentityError::Unreadable { path: path.to_owned(), source }),

@@ -83,7 +83,7 @@ async fn read_all(stream: Option<impl AsyncRead + Unpin>) -> String {
     if let Some(mut stream) = stream {
         let _ = stream.read_to_end(&mut bytes).await;
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 /// Awaits a request to the management cluster. `action` completes the phrase "cannot".

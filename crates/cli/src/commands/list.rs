@@ -199,7 +199,7 @@ pub(crate) fn list_table(summaries: &[Summary]) -> String {
     for summary in summaries {
         let _ = writeln!(writer, "{}", table_row(summary));
     }
-    String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
+    String::from_utf8_lossy_owned(writer.into_inner().unwrap_or_default())
 }
 
 /// Returns the cells of a control plane, separated by tabs.

@@ -34,7 +34,7 @@ impl LogTail {
     }
 
     fn end_line(&mut self) {
-        let line = String::from_utf8_lossy(&std::mem::take(&mut self.partial)).into_owned();
+        let line = String::from_utf8_lossy_owned(std::mem::take(&mut self.partial));
         let continues_omitted = self.is_omitting && (line.starts_with(['\t', ' ']) || is_hex_dump(&line));
         self.is_omitting =
             continues_omitted || line.len() > MAX_LOG_BYTES || OMITTED.iter().any(|text| line.contains(text));

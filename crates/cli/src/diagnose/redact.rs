@@ -52,7 +52,7 @@ impl Redactor {
         for rule in &self.rules {
             redacted = rule.replace_all(&redacted, replacement.as_bytes()).into_owned();
         }
-        String::from_utf8_lossy(&redacted).into_owned()
+        String::from_utf8_lossy_owned(redacted)
     }
 
     /// Redacts every string of a JSON document, and the values of all environment variables.

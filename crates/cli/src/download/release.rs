@@ -98,7 +98,7 @@ impl FromStr for Release {
     type Err = UnsupportedVersion;
 
     fn from_str(text: &str) -> Result<Self, UnsupportedVersion> {
-        let text = text.strip_prefix('v').unwrap_or(text);
+        let text = text.trim_prefix('v');
         if let Some(pinned) = PINNED.into_iter().find(|it| it.series() == text) {
             return Ok(pinned);
         }

@@ -313,7 +313,7 @@ pub(super) async fn retry<T>(timeout: Duration, attempt: impl AsyncFn() -> Resul
 
 fn read_optional(path: &std::path::Path) -> Result<Option<String>> {
     match base_fs::read_limited(path, MAX_RECORD_BYTES) {
-        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy_owned(bytes))),
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error.into()),
     }

@@ -89,7 +89,7 @@ mod tests {
                 }
             }
 
-            let gaps: Vec<Duration> = sent.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).collect();
+            let gaps: Vec<Duration> = sent.array_windows().map(|[one, next]| next.saturating_sub(*one)).collect();
             prop_assert!(gaps[15..].iter().all(|gap| *gap >= LONGEST_PAUSE), "{gaps:?}");
             let longest = 2 * LONGEST_PAUSE + Duration::from_millis(retry_millis);
             prop_assert!(gaps.iter().all(|gap| *gap <= longest), "{gaps:?}");

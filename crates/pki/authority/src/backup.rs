@@ -101,7 +101,7 @@ impl RecordLocation {
         match self {
             Self::Unknown => Ok(None),
             Self::File(path) => match base_fs::read_limited(path, MAX_RECORD_BYTES) {
-                Ok(content) => Ok(Some(String::from_utf8_lossy(&content).into_owned())),
+                Ok(content) => Ok(Some(String::from_utf8_lossy_owned(content))),
                 Err(error) if error.is_not_found() => Ok(None),
                 Err(error) => Err(RecordError::File(error)),
             },

@@ -239,7 +239,7 @@ pub(crate) fn new_encryption_secret() -> Result<String, GenerateError> {
 /// Generates the first generation of the encryption set, with one key.
 pub(crate) fn new_encryption_keys(name: String) -> Result<SharedKeys, GenerateError> {
     let keys = [EncryptionKey { name, secret: new_encryption_secret()?, retired_at: None }];
-    let content = String::from_utf8_lossy(&json(&keys)).into_owned();
+    let content = String::from_utf8_lossy_owned(json(&keys));
     Ok(SharedKeys { generation: 1, files: BTreeMap::from([(SharedKeySet::ENCRYPTION.to_owned(), content)]) })
 }
 

@@ -12,7 +12,7 @@ pub(crate) fn beta_gate(gate: &str, entries: &[String]) -> Option<bool> {
 /// Parses `Gate=false` or `kube:Gate=false`, in any spelling of Go's `strconv.ParseBool`. Returns
 /// `None` for another gate.
 fn value_of(gate: &str, entry: &str) -> Option<bool> {
-    let (name, value) = entry.strip_prefix("kube:").unwrap_or(entry).split_once('=')?;
+    let (name, value) = entry.trim_prefix("kube:").split_once('=')?;
     let off = ["false", "f", "0"].contains(&value.trim().to_ascii_lowercase().as_str());
     (name.trim() == gate).then_some(!off)
 }

@@ -165,7 +165,7 @@ impl Release {
     }
 
     fn of_word(word: &str) -> Option<Self> {
-        let without_build = word.strip_prefix('v').unwrap_or(word).split('+').next()?;
+        let without_build = word.trim_prefix('v').split('+').next()?;
         let (core, suffix) = without_build.split_once('-').unwrap_or((without_build, ""));
         let numbers: Vec<u32> = core.split('.').map(|it| it.parse().ok()).collect::<Option<_>>()?;
         let [major, minor, patch] = numbers[..] else { return None };

@@ -31,7 +31,7 @@ pub(super) fn rejection(pod: &Pod, component: Component) -> Option<Problem> {
     let line = last_line(exit).unwrap_or("the settings are invalid; see the Pod's log");
     // Without the program's name, the same mistake in several components is one problem.
     let prefix = format!("{}: ", component.supervisor());
-    Some(Problem::rejected(line.strip_prefix(&prefix).unwrap_or(line)))
+    Some(Problem::rejected(line.trim_prefix(&prefix)))
 }
 
 /// Returns the problem of a Pod in which the kernel has recently killed a whole container. On

@@ -66,8 +66,8 @@ impl Helm {
         let captured = capture(&spawn, timeout).await.expect("helm exits before the timeout");
         HelmOutput {
             succeeded: captured.exit == ChildExit::Exited(0),
-            output: String::from_utf8_lossy(&captured.stdout).into_owned(),
-            errors: String::from_utf8_lossy(&captured.stderr).into_owned(),
+            output: String::from_utf8_lossy_owned(captured.stdout),
+            errors: String::from_utf8_lossy_owned(captured.stderr),
             took: started.elapsed(),
         }
     }

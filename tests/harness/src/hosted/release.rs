@@ -210,7 +210,7 @@ impl<'a> Release<'a> {
         if ran.exit == ChildExit::Exited(0) {
             return Ok(());
         }
-        Err(String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned())
+        Err(String::from_utf8_lossy_owned([ran.stdout, ran.stderr].concat()))
     }
 
     /// Runs `helm upgrade` with the current values plus `values`, as the upgrade guide describes.

@@ -70,8 +70,8 @@ impl Command {
         let captured = capture(&spawn, self.timeout)
             .await
             .map_err(|source| ClusterError::Command { line: self.text(), source })?;
-        let output = String::from_utf8_lossy(&captured.stdout).into_owned();
-        let stderr = String::from_utf8_lossy(&captured.stderr).into_owned();
+        let output = String::from_utf8_lossy_owned(captured.stdout);
+        let stderr = String::from_utf8_lossy_owned(captured.stderr);
         match captured.exit {
             ChildExit::Exited(0) => Ok(CommandOutput { output, stderr }),
             ending => Err(ClusterError::Failed {

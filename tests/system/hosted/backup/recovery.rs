@@ -171,7 +171,7 @@ async fn piped(
     let script = format!("{kubectl} --kubeconfig={kubeconfig} {line} {redirection}{file}");
     let spawn = Spawn::new("/bin/sh").arguments(["-c", &script]).allow_any_thread();
     let captured = capture(&spawn, TIMEOUT).await.expect("a shell runs");
-    let printed = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
+    let printed = String::from_utf8_lossy_owned([captured.stdout, captured.stderr].concat());
     if captured.exit == ChildExit::Exited(0) { Ok(printed) } else { Err(printed) }
 }
 

@@ -43,7 +43,7 @@ async fn overlapping_segments_of_two_writers_restore_the_same_history() {
         revisions.push(revision);
         backups.until_stored(revision).await;
         let segments = backups.catalog().await.timelines.remove(0).segments;
-        let overlap = segments.windows(2).any(|pair| pair[1].name.first <= pair[0].name.last);
+        let overlap = segments.array_windows().any(|[one, next]| next.name.first <= one.name.last);
         if overlap { Ok(()) } else { Err(segments) }
     })
     .await;

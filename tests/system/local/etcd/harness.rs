@@ -473,7 +473,7 @@ pub(crate) async fn run_to_exit(mut process: Child, input: Vec<u8>) -> (i32, Str
         }
         let output = process.wait_with_output().unwrap();
         let text = [output.stdout, output.stderr].concat();
-        (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
+        (output.status.code().unwrap_or(-1), String::from_utf8_lossy_owned(text))
     })
     .await
     .unwrap()

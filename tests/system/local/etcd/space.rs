@@ -402,7 +402,7 @@ async fn defragment_under_load() -> bool {
     assert!(still_leads, "leadership moved");
     assert_eq!(failed, 0);
     assert_eq!(format!("etcd-{}", order[2].0), leader, "{order:?}");
-    let pause = order.windows(2).map(|two| two[1].1.saturating_sub(two[0].1)).min().unwrap();
+    let pause = order.array_windows().map(|[one, next]| next.1.saturating_sub(one.1)).min().unwrap();
     assert!(pause >= Duration::from_secs(6), "only {pause:?} between two defragmentations");
     let lines: usize =
         (0..3).map(|member| cluster.supervisor(member).tail().matches("defragmented\"").count()).sum();

@@ -268,7 +268,7 @@ async fn assert_other_name(arguments: &[&str], state: &Path) {
         .arguments([Path::new("--state-dir"), state])
         .allow_any_thread();
     let captured = base_process::capture(&spawn, Duration::from_secs(60)).await.unwrap();
-    let error = String::from_utf8_lossy(&captured.stderr).into_owned();
+    let error = String::from_utf8_lossy_owned(captured.stderr);
     assert_eq!(captured.exit, ChildExit::Exited(1), "{error}");
     for part in [state.to_str().unwrap(), "belongs to the control plane test", "--name test"] {
         assert!(error.contains(part), "no {part:?} in {error:?}");

@@ -42,7 +42,7 @@ impl Pki {
         let spawn =
             Spawn::new("/bin/sh").arguments(["-ec", &format!("cd {}; exec 2>&1; {line}", self.path(""))]);
         let ran = capture(&spawn.allow_any_thread(), TIMEOUT).await.unwrap();
-        let output = String::from_utf8_lossy(&ran.stdout).into_owned();
+        let output = String::from_utf8_lossy_owned(ran.stdout);
         if ran.exit == ChildExit::Exited(0) { Ok(output) } else { Err(output) }
     }
 

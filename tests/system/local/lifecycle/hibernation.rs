@@ -366,7 +366,7 @@ impl User {
             .arguments([user, arguments].concat())
             .allow_any_thread();
         let captured = capture(&spawn, TIMEOUT * 2).await.unwrap();
-        let error = String::from_utf8_lossy(&captured.stderr).into_owned();
+        let error = String::from_utf8_lossy_owned(captured.stderr);
         if captured.exit == ChildExit::Exited(0) { Ok(()) } else { Err(error) }
     }
 }

@@ -90,7 +90,7 @@ async fn without_privileges_a_user_namespace_gives_the_hostname() {
         .arguments(["--nocapture", "hostname::a_child"]))
     .await;
 
-    let output = String::from_utf8_lossy(&captured.stdout).into_owned();
+    let output = String::from_utf8_lossy_owned(captured.stdout);
     assert_eq!(
         captured.exit,
         ChildExit::Exited(0),

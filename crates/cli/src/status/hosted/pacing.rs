@@ -4,6 +4,7 @@
 //! until their timeout, so a slow node never gives a wrong result.
 
 use std::collections::BTreeMap;
+use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -79,7 +80,9 @@ impl Turn {
 
         let mut results = BTreeMap::new();
         while !tasks.is_empty() {
-            if let Ok(Some(Ok((id, result)))) = timeout(CHECK_INTERVAL, tasks.join_next()).await {
+            if let Ok(Some(joined)) = timeout(CHECK_INTERVAL, tasks.join_next()).await {
+                // No task is aborted here, so only a panic fails one.
+                let (id, result) = joined.unwrap_or_else(|error| resume_unwind(error.into_panic()));
                 if let Some(node) = awaited_nodes.remove(&id)
                     && result.is_some()
                 {

@@ -138,7 +138,7 @@ impl Etcdutl {
             Err(error) => return Err(error.into()),
         };
         if captured.exit == ChildExit::Exited(0) {
-            return Ok(String::from_utf8_lossy(&captured.stdout).into_owned());
+            return Ok(String::from_utf8_lossy_owned(captured.stdout));
         }
 
         let output = String::from_utf8_lossy(&captured.stderr);

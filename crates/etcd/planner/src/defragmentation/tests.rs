@@ -527,7 +527,7 @@ fn continuous_deletions_do_not_block_defragmentation() {
         }
     }
 
-    assert!(compactions.windows(2).all(|two| two[1] - two[0] >= 10), "{compactions:?}");
+    assert!(compactions.array_windows().all(|[one, next]| next - one >= 10), "{compactions:?}");
     // 1, 2, 4, 8 and then every 10 minutes.
     assert!(done.values().all(|times| (7..=9).contains(&times.len())), "{done:?}");
 }

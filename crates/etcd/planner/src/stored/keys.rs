@@ -177,7 +177,7 @@ fn built_in_name(listed: &str) -> Option<&str> {
 
 /// Returns the first key after all keys in `directory`. `0` is the byte that follows the slash.
 fn end_of_directory(directory: &[u8]) -> Vec<u8> {
-    [directory.strip_suffix(b"/").unwrap_or(directory), b"0"].concat()
+    [directory.trim_suffix(b"/"), b"0"].concat()
 }
 
 /// Escapes and shortens a name for a message.

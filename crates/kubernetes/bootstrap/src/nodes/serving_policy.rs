@@ -106,7 +106,7 @@ impl Policy<'_> {
 
     fn check_host_name(&self, requested: &str, node: &str) -> Result<(), Objection> {
         // DHCP and OpenStack give names with a trailing dot, and vSphere names with underscores.
-        let host = requested.strip_suffix('.').unwrap_or(requested);
+        let host = requested.trim_suffix('.');
         let has_valid_labels = host.replace('_', "x").split('.').all(is_dns_label);
         if !has_valid_labels || host.parse::<IpAddr>().is_ok() {
             return Err(Objection::InvalidName(host.to_owned()));

@@ -193,7 +193,7 @@ fn advance_encryption(
         Stage::Settled => retire_and_prune(&mut list, now, retention),
     }
 
-    let content = String::from_utf8_lossy(&json(&list)).into_owned();
+    let content = String::from_utf8_lossy_owned(json(&list));
     keys.files = BTreeMap::from([(SharedKeySet::ENCRYPTION.to_owned(), content)]);
     Ok(())
 }

@@ -166,7 +166,7 @@ fn from_text(line: &str) -> String {
         return lines.trim_end_matches(" >").to_owned();
     }
     match text.strip_prefix(r#""command failed" err=""#) {
-        Some(quoted) => quoted.strip_suffix('"').unwrap_or(quoted).replace("\\\"", "\""),
+        Some(quoted) => quoted.trim_suffix('"').replace("\\\"", "\""),
         None => text.trim_start_matches("Error: ").to_owned(),
     }
 }

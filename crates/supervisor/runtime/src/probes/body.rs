@@ -14,7 +14,7 @@ pub async fn beginning(mut response: Response) -> reqwest::Result<String> {
     {
         append(&mut body, &chunk);
     }
-    Ok(String::from_utf8_lossy(&body).into_owned())
+    Ok(String::from_utf8_lossy_owned(body))
 }
 
 /// Returns up to 64 KiB of the complete lines that start with one of `prefixes`. The body may have any
@@ -24,7 +24,7 @@ pub async fn lines_starting_with(mut response: Response, prefixes: &[&str]) -> r
     while let Some(chunk) = response.chunk().await? {
         lines.push(&chunk, prefixes);
     }
-    Ok(String::from_utf8_lossy(&lines.selected).into_owned())
+    Ok(String::from_utf8_lossy_owned(lines.selected))
 }
 
 /// Selects lines from a body that arrives in chunks.

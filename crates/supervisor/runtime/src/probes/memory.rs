@@ -123,6 +123,6 @@ fn resident_bytes(registry: &StatusRegistry) -> Option<u64> {
 /// Reads a line such as `MemTotal: 1024 kB`, and returns bytes.
 fn read_size(path: &str, key: &str) -> Option<u64> {
     let text = std::fs::read_to_string(path).ok()?;
-    let size = text.lines().find_map(|line| line.strip_prefix(key)?.strip_suffix("kB"))?;
+    let size = text.lines().find_map(|line| line.strip_circumfix(key, "kB"))?;
     Some(size.trim().parse::<u64>().ok()? << 10)
 }

@@ -5,7 +5,7 @@ use supervisor_runtime::ReplicaService;
 /// Returns the `HOST:PORT` of a CONNECT request. A tenant chooses it, so only the characters of host
 /// names and addresses are accepted.
 pub(super) fn connect_target(head: &str) -> Option<&str> {
-    let target = head.lines().next()?.strip_prefix("CONNECT ")?.strip_suffix(" HTTP/1.1")?;
+    let target = head.lines().next()?.strip_circumfix("CONNECT ", " HTTP/1.1")?;
     let is_plain = target.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte));
     (is_plain && target.parse::<ReplicaService>().is_ok()).then_some(target)
 }

@@ -69,7 +69,7 @@ async fn read_message(body: impl AsyncRead + Unpin) -> String {
     let mut message = Vec::new();
     // After an error, the part that has arrived decides.
     drop(body.take(MAX_MESSAGE).read_to_end(&mut message).await);
-    String::from_utf8_lossy(&message).into_owned()
+    String::from_utf8_lossy_owned(message)
 }
 
 /// The result of one attempt of [`repeat`].
