@@ -970,7 +970,7 @@ grafanaDashboard:
   labels: {grafana_dashboard: "1"}
 
 # A Job that checks each change like `pilothouse wait --ignore-rotations`. See
-# docs/fleet.md#wait-until-a-change-is-complete.
+# docs/gitops.md#wait-until-a-change-is-complete.
 waitJob:
   # -- Run the Job, so that Argo CD and Flux report success only when a change is complete. The Job
   # uses `test.resources`.

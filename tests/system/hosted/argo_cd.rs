@@ -1,4 +1,4 @@
-//! Follows docs/fleet.md#run-one-control-plane with Argo CD's real controller and a real registry. The
+//! Follows docs/gitops.md with Argo CD's real controller and a real registry. The
 //! values are in the Application, so a commit is a change of that object.
 
 mod endpoint;

@@ -1,4 +1,4 @@
-//! Follows docs/fleet.md#run-one-control-plane with Flux's real controllers and a real registry.
+//! Follows docs/gitops.md with Flux's real controllers and a real registry.
 
 use base_names::Component;
 use base_status::Reason;

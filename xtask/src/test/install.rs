@@ -13,15 +13,16 @@ use crate::components::{self, Release};
 use crate::images::SourceCommit;
 use crate::{checkout, products, program, release};
 
-/// The start of the README's command, below `<!-- test: cargo-install -->`.
+const PAGE: &str = "docs/command.md";
+/// The start of the manual's command, below `<!-- test: cargo-install -->`.
 const CARGO_INSTALL: &str = "cargo install --git URL";
 
 /// `scratch` must be outside the checkout, so that cargo does not find our configuration.
 pub(super) fn run(workspace: &Workspace, release: &Release, scratch: &Path) -> Result<()> {
     let upstream = components::ensure_minimal(release)?;
-    let readme = fs::read_to_string(checkout::root().join("README.md"))?;
-    let documented = readme.lines().find(|line| line.starts_with(CARGO_INSTALL));
-    let documented = documented.with_context(|| format!("README.md has no `{CARGO_INSTALL}`"))?;
+    let page = fs::read_to_string(checkout::root().join(PAGE))?;
+    let documented = page.lines().find(|line| line.starts_with(CARGO_INSTALL));
+    let documented = documented.with_context(|| format!("{PAGE} has no `{CARGO_INSTALL}`"))?;
 
     let unpacked = unpack_archive(workspace, scratch)?;
     let link = scratch.join("pilothouse");
@@ -31,7 +32,7 @@ pub(super) fn run(workspace: &Workspace, release: &Release, scratch: &Path) -> R
     fs::remove_file(unpacked.join("etcd-supervisor"))?;
     let failed = up(&link, &upstream, scratch)?.output()?;
     let error = String::from_utf8_lossy(&failed.stderr);
-    ensure!(error.contains(documented), "the error for a missing binary lacks the README's command: {error}");
+    ensure!(error.contains(documented), "the error for a missing binary lacks the manual's command: {error}");
 
     let installed = cargo_install(documented, scratch)?;
     start_and_stop(&installed, &upstream, scratch).context("the installed binaries do not work")
