@@ -4,6 +4,7 @@ mod admission_policies;
 mod crash_recovery;
 mod detach;
 mod first_start;
+mod fresh_clone;
 mod hibernation;
 mod low_power;
 mod stop;

@@ -13,6 +13,7 @@ mod schedule;
 mod selection;
 mod stores;
 mod suites;
+mod unit;
 
 use std::collections::BTreeSet;
 

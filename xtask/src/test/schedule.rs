@@ -55,6 +55,7 @@ pub(super) const TABLE: &[(&str, Group)] = &[
     ("local::explorer::saved_plans::full_disk", Alone),
     ("local::lifecycle::stop::a_stop_at_any_point", Alone),
     // These saturate the CPUs or the disk.
+    ("local::lifecycle::fresh_clone::", Alone),
     ("local::backup::large_objects::", Alone),
     ("local::etcd::kine::large_creates", Alone),
     ("local::etcd::real_size::", Alone),

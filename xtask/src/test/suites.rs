@@ -4,16 +4,16 @@
 //! `cargo test` skips. There, `#[ignore]` marks long tests. Elsewhere it marks tests that need root.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::path::Path;
 use std::process::Command;
-use std::{env, thread};
 
 use anyhow::{Context as _, Result, ensure};
 
 use super::fixtures::{Fixture, fixtures_of, requirements_of};
 use super::runner::{self, Runner};
 use super::selection::{self, Long, Selection, Test};
-use super::{install, lint, macos, release, stores};
+use super::{install, lint, macos, release, stores, unit};
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Origin, Release};
 use crate::requirements::Need;
@@ -21,10 +21,6 @@ use crate::steps::Step;
 use crate::{chart, products, program, scratch};
 
 const ROUNDS: &str = "PILOTHOUSE_ROUNDS";
-const THREADS: &str = "RUST_TEST_THREADS";
-/// Many unit tests wait for a process or a socket. With one test per core, two cores were idle for half
-/// of the suite.
-const MIN_UNIT_THREADS: usize = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum Suite {
@@ -130,6 +126,10 @@ impl Context<'_> {
         let list = |options: &[&str]| program::output(self.cargo_test(suite).arg("--").args(options));
         let mut tests = match suite {
             Suite::Release => release::steps(),
+            Suite::Unit => {
+                let programs = unit::programs(&mut self.cargo_test(suite))?;
+                programs.iter().map(unit::Program::tests).collect::<Result<Vec<_>>>()?.concat()
+            }
             _ => selection::parse_lists(&list(&["--list"])?, &list(&["--list", "--ignored"])?),
         };
 
@@ -174,11 +174,8 @@ impl Context<'_> {
     }
 
     fn run_unit(&self, tests: &[Test]) -> Result<()> {
-        let mut command = self.cargo_test(Suite::Unit);
-        let threads = thread::available_parallelism().map_or(0, usize::from).max(MIN_UNIT_THREADS);
-        command.env(THREADS, env::var(THREADS).unwrap_or_else(|_| threads.to_string()));
-        command.args(["--quiet", "--"]).args(&self.selection.options);
-        run_exactly(&mut command, tests)
+        let programs = unit::programs(&mut self.cargo_test(Suite::Unit))?;
+        unit::run(&programs, tests, &self.selection.options, self.scratch)
     }
 
     /// Builds what the `tests` need, and returns a `cargo test` command that finds it.

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::stopped::Stopped;
 
 fn pilothouse(arguments: &[&str]) -> Command {
-    let mut command = Command::cargo_bin("pilothouse").unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pilothouse"));
     command.args(arguments);
     for variable in ["NAME", "STATE_DIR", "PORT", "COMPONENTS", "SUPERVISORS"] {
         command.env_remove(format!("PILOTHOUSE_{variable}"));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base_status::{Problem, Reason};
 use etcd_client::{Client, UserAddOptions};
+use etcd_driver::record::ClusterRecord;
 use net::tls::TlsFiles;
 use test_harness::{Process, TestCa, eventually};
 
@@ -26,7 +27,8 @@ async fn a_copy_with_an_empty_volume_leaves_the_original_member_alone() {
     let before = member_ids(&machine).await;
     eventually("the record says that all members have started", TIMEOUT, async || {
         let record = std::fs::read_to_string(machine.path("record")).unwrap();
-        if record.matches("true").count() == 3 { Ok(()) } else { Err(record) }
+        let members = serde_json::from_str::<ClusterRecord>(&record).unwrap().members;
+        if members.values().filter(|member| member.started).count() == 3 { Ok(()) } else { Err(record) }
     })
     .await;
 
