@@ -1,11 +1,12 @@
-//! A small control plane gets the default size in one change, and fails no write.
+//! A small control plane gets the default size in one change, and fails no request.
 
 use management_cluster::ManagementCluster;
+use test_harness::Load;
 use test_harness::hosted::csi::{Csi, EXPANDABLE};
 use test_harness::hosted::{Helm, Release, chart, helm_binary};
 
 use super::installations::{SMALL_PODS, new_tenant, with_small};
-use crate::hosted::etcd::volumes::{quotas, volumes, while_writing};
+use crate::hosted::etcd::volumes::{quotas, volumes};
 
 pub(super) async fn from_small_to_default(cluster: &ManagementCluster) {
     let _csi = Csi::start(cluster).await;
@@ -15,11 +16,12 @@ pub(super) async fn from_small_to_default(cluster: &ManagementCluster) {
     let storage = format!("--set=etcd.storage.className={EXPANDABLE},etcd.pod.spreadOverNodes=None");
 
     with_small(cluster, &tenant, &[&storage], SMALL_PODS, async |plane| {
-        while_writing(plane, async {
-            Release::new(&tenant, &helm, "demo", &[&storage]).upgrade(&chart(), &[]).await;
-            plane.release.wait().await.unwrap();
-        })
-        .await;
+        let load = Load::on(plane).await;
+        Release::new(&tenant, &helm, "demo", &[&storage]).upgrade(&chart(), &[]).await;
+        plane.release.wait().await.unwrap();
+        let report = load.finish("from small to default").await;
+        assert_eq!(report.failed(), 0, "{}", report.text());
+
         assert_eq!(
             (volumes(&tenant).await, quotas(plane).await),
             (vec!["expandable/10Gi".into(); 3], vec![1024; 3])

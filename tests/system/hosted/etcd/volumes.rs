@@ -44,8 +44,9 @@ pub(crate) async fn quotas(plane: &HostedPlane<'_>) -> Vec<u64> {
     quotas
 }
 
-/// Runs `change`, and asserts that no write fails meanwhile.
-pub(crate) async fn while_writing(plane: &HostedPlane<'_>, change: impl Future<Output = ()>) {
+/// Runs `change`, and asserts that no write fails meanwhile. It must stop no API server, because the writer
+/// uses HTTP/1.1 (`docs/design/api-servers.md#shutdown`).
+async fn while_writing(plane: &HostedPlane<'_>, change: impl Future<Output = ()>) {
     let admin = plane.admin().await.unwrap();
     let writer = Writer::start(admin.client.clone(), "default", Duration::from_millis(200));
     Box::pin(change).await;

@@ -1,9 +1,7 @@
 //! One commit gives a small tenant the next size, and its revert does not stall.
 
-use std::time::Duration;
-
 use serde_json::json;
-use test_harness::Writer;
+use test_harness::Load;
 use test_harness::hosted::TestNodes;
 use test_harness::hosted::csi::{Csi, EXPANDABLE};
 use test_harness::hosted::gitops::{Fleet, Tool};
@@ -28,15 +26,13 @@ pub(super) async fn grows_in_one_commit(tool: Tool) {
     until_finished(fleet, &commit).await;
     assert_eq!(fleet.field(TENANT, "pvc", CAPACITIES).await, "2Gi");
 
-    let endpoint = fleet.address(TENANT).await.reach().unwrap();
-    let mut configuration = fleet.api(TENANT).await.configuration().await;
-    configuration.cluster_url = format!("https://{}", endpoint.socket).parse().unwrap();
-    let writer = Writer::start(configuration.try_into().unwrap(), "default", Duration::from_millis(500));
+    let api = fleet.api(TENANT).await;
+    let load = Load::start(&nodes.cluster, 1, &api).await;
     fleet.edit("tenants/staging.yaml", json!({"size": "default"}));
     until_finished(fleet, &fleet.commit("Grow the tenant").await).await;
     assert_eq!(fleet.field(TENANT, "pvc", CAPACITIES).await, "10Gi 10Gi 10Gi");
-    let failures = writer.stop_and_check().await.failures;
-    assert!(failures.is_empty(), "{failures:?}");
+    let report = load.finish("from small to default").await;
+    assert_eq!(report.failed(), 0, "{}", report.text());
 
     until_finished(fleet, &fleet.revert().await).await;
     assert_eq!(fleet.field(TENANT, "statefulset/staging-etcd", ".status.replicas").await, "1");
