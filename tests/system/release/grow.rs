@@ -5,7 +5,7 @@ use test_harness::Load;
 use test_harness::hosted::csi::{Csi, EXPANDABLE};
 use test_harness::hosted::{Helm, Release, chart, helm_binary};
 
-use super::installations::{SMALL_PODS, new_tenant, with_small};
+use super::installations::{SMALL_PODS, new_tenant, remove, with_small};
 use crate::hosted::etcd::volumes::{quotas, volumes};
 
 pub(super) async fn from_small_to_default(cluster: &ManagementCluster) {
@@ -30,5 +30,5 @@ pub(super) async fn from_small_to_default(cluster: &ManagementCluster) {
     .await;
 
     // The kubelet needs the driver to remove the Pods.
-    tenant.delete().await;
+    remove(cluster).await;
 }
