@@ -50,6 +50,7 @@ async fn measure() -> Result<()> {
     with_both(both, async |[plain, ours]| {
         let mut results = Results::of_this_run();
         compare([plain, ours], "", &mut results).await?;
+        measure_supervisors(ours, &mut results).await?;
 
         tokio::try_join!(plain.install_crds(), ours.install_crds())?;
         compare([plain, ours], "crds/", &mut results).await?;
@@ -76,6 +77,20 @@ async fn compare([plain, ours]: [&Side<'_>; 2], prefix: &str, results: &mut Resu
             ("pods", side.plane.pods as f64),
         ] {
             results.add(side.kind, &format!("{prefix}{quantity}"), value);
+        }
+    }
+    Ok(())
+}
+
+/// Adds the memory of each supervisor, and the size of its binary.
+async fn measure_supervisors(side: &Side<'_>, results: &mut Results) -> Result<()> {
+    for pod in side.plane.release.pods().await {
+        for process in side.plane.cluster.pod_processes(node_of(side.kind), &pod.uid)? {
+            let binary = format!("/proc/{}/exe", process.pid);
+            if fs::read_link(&binary)?.to_string_lossy().ends_with("-supervisor") {
+                results.add(side.kind, "supervisor-memory", usage::memory(process.pid)?);
+                results.add(side.kind, "supervisor-size", fs::metadata(&binary)?.len() as f64 / 1e6);
+            }
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ type Saved = BTreeMap<&'static str, Results>;
 /// A benchmark, one of its quantities, the row's title, and the number of decimals.
 type Row = (&'static str, &'static str, &'static str, usize);
 
-const COMPARED: [Row; 22] = [
+const COMPARED: [Row; 24] = [
     ("upgrade", "install/seconds", "Install (s)", 0),
     ("upgrade", "upgrade/seconds", "Upgrade Kubernetes (s)", 0),
     ("upgrade", "upgrade/failed-requests", "Failed requests meanwhile", 0),
@@ -34,6 +34,8 @@ const COMPARED: [Row; 22] = [
     ("idle", "crds/millicores", "Idle CPU with 500 CRDs (millicores)", 0),
     ("idle", "crds/memory", "Idle memory with 500 CRDs (MiB)", 0),
     ("idle", "pods", "Pods", 0),
+    ("idle", "supervisor-memory", "Idle memory of one supervisor (MiB)", 1),
+    ("idle", "supervisor-size", "Size of its binary (MB)", 0),
 ];
 
 const PROXY: [Row; 14] = [
@@ -53,9 +55,17 @@ const PROXY: [Row; 14] = [
     ("proxy", "crds/supervisor-memory", "Its supervisor's memory (MiB)", 0),
 ];
 
-const ALONE: [Row; 14] = [
+const ALONE: [Row; 22] = [
     ("backup", "lag-p99", "Backup lag, 99th percentile (s)", 1),
     ("restore", "write-gap", "A restore stops writes (s)", 0),
+    ("restore", "namespace/100/seconds", "A namespace comes back from 100 MiB (s)", 0),
+    ("restore", "namespace/100/write-gap", "Longest pause of another namespace's writes (s)", 1),
+    ("restore", "namespace/100/command-memory", "Peak memory of the command (MiB)", 0),
+    ("restore", "namespace/100/etcd-memory-growth", "Added memory in etcd's Pods (MiB)", 0),
+    ("restore", "namespace/400/seconds", "A namespace comes back from 400 MiB (s)", 0),
+    ("restore", "namespace/400/write-gap", "Longest pause of another namespace's writes (s)", 1),
+    ("restore", "namespace/400/command-memory", "Peak memory of the command (MiB)", 0),
+    ("restore", "namespace/400/etcd-memory-growth", "Added memory in etcd's Pods (MiB)", 0),
     ("wake", "stopped", "A write wakes a stopped API server (s)", 1),
     ("wake", "frozen", "A write wakes a frozen one (s)", 2),
     ("fleet", "tenants", "Tenants in the fleet", 0),
