@@ -86,11 +86,16 @@ pub(crate) fn benchmarks() -> BTreeSet<&'static str> {
     COMPARED.iter().chain(&PROXY).chain(&ALONE).map(|(benchmark, ..)| *benchmark).collect()
 }
 
-/// Says when and where the results were measured, with one sentence for each machine and day.
+/// Says where and until when the results were measured, with one sentence for each machine.
 pub(crate) fn machines(saved: &Saved) -> String {
-    let runs = saved.values().filter(|it| !it.date.is_empty());
-    let sentences: BTreeSet<_> = runs.map(|it| format!("Measured on {}: {}.", it.date, it.machine)).collect();
-    Vec::from_iter(sentences).join("\n")
+    let mut last_dates = BTreeMap::new();
+    for run in saved.values().filter(|it| !it.date.is_empty()) {
+        let last = last_dates.entry(&run.machine).or_insert(&run.date);
+        *last = (*last).max(&run.date);
+    }
+
+    let sentences = last_dates.iter().map(|(machine, date)| format!("Last measured on {date}: {machine}."));
+    sentences.collect::<Vec<_>>().join("\n")
 }
 
 /// The table of the rows whose baseline is plain Pods.
