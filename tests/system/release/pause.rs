@@ -4,15 +4,19 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use backup::store::Target;
-use k8s_openapi::api::core::v1::ConfigMap;
+use futures_util::StreamExt as _;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::Api;
-use kube::api::{ObjectMeta, PostParams};
+use kube::api::{ObjectMeta, PostParams, WatchEvent, WatchParams};
 use test_harness::hosted::Workers;
 use test_harness::hosted::samples::PORT;
 use test_harness::{Backups, Health, Status, client};
 use tokio::time::{Instant, sleep};
 
 use super::installations::catalog;
+
+/// The API servers' shutdown delay is 15 s. The watch can report their deletion late.
+const MIN_WRITE_TIME: Duration = Duration::from_secs(13);
 
 pub(super) async fn pause_and_resume(workers: &Workers<'_>, backups: &Backups) {
     let (tenant, release) = (workers.tenant, workers.plane.release);
@@ -67,21 +71,41 @@ async fn pause_during_writes(workers: &Workers<'_>) -> Acknowledged {
     let last = Cell::new(None);
     let pause = async {
         workers.until(&["-n=default", "get", "configmap/write-10"]).await;
-        workers.plane.release.change(&["--set=paused=true"]).await;
-        let applied = Instant::now();
+        let apply = async {
+            workers.plane.release.change(&["--set=paused=true"]).await;
+            Instant::now()
+        };
+        let times = tokio::join!(apply, until_an_api_server_terminates(workers));
         workers.plane.release.wait().await.unwrap();
-        applied
+        times
     };
-    let applied = tokio::select! {
-        applied = Box::pin(pause) => applied,
+    let (applied, terminated) = tokio::select! {
+        times = Box::pin(pause) => times,
         never = Box::pin(write(&maps, &last)) => never,
     };
     let last = last.get().unwrap();
-    let (took, wrote_for) = (applied.elapsed(), last.at.saturating_duration_since(applied));
-    println!("the pause took {took:.1?}, and writes succeeded for {wrote_for:.1?} of that");
-    assert!(wrote_for > Duration::from_secs(8), "the writes ended before the API server's shutdown delay");
+    let (took, wrote_for) = (applied.elapsed(), last.at.saturating_duration_since(terminated));
+    println!(
+        "the pause took {took:.1?}; after the API servers' deletion, Helm ran for {:.1?} and writes for {wrote_for:.1?}",
+        applied.saturating_duration_since(terminated)
+    );
+    assert!(wrote_for > MIN_WRITE_TIME, "the writes ended before the API server's shutdown delay");
     assert!(took < Duration::from_secs(85), "a component waited until its timeout");
     last
+}
+
+/// Returns when that was seen. Helm can return much later, because it applies other objects afterward.
+async fn until_an_api_server_terminates(workers: &Workers<'_>) -> Instant {
+    let pods = workers.tenant.objects::<Pod>();
+    let servers = WatchParams::default().labels("app.kubernetes.io/component=kube-apiserver");
+    let mut events = pods.watch(&servers, "0").await.unwrap().boxed();
+    loop {
+        if let WatchEvent::Modified(pod) = events.next().await.expect("the watch continues").unwrap()
+            && pod.metadata.deletion_timestamp.is_some()
+        {
+            return Instant::now();
+        }
+    }
 }
 
 async fn write(maps: &Api<ConfigMap>, last: &Cell<Option<Acknowledged>>) -> ! {
