@@ -115,8 +115,8 @@
   {{- $owner = $owner | default (or $isSharedPattern $endsInName | ternary .tenant.name "") }}
 
   {{- if ne $owner .tenant.name }}
-    {{- fail (printf "The tenant %s in %s uses the backup prefix %s, which belongs to %s. End the path of backup.url in /{{ .Release.Name }}, or add `%[5]s: %[1]s` to owners in values.yaml if no other control plane uses it."
-          .tenant.name .tenant.path .prefix ($owner | default "no tenant") (quote .prefix)) }}
+    {{- fail (printf "The tenant %s in %s uses the backup prefix %s, which %s. End the path of backup.url in /{{ .Release.Name }}, or add `%[5]s: %[1]s` to owners in values.yaml if no other control plane uses it."
+          .tenant.name .tenant.path .prefix (empty $owner | ternary "may belong to another tenant" (print "belongs to " $owner)) (quote .prefix)) }}
   {{- end }}
 {{- end }}
 
