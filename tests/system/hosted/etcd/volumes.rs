@@ -51,7 +51,6 @@ async fn while_writing(plane: &HostedPlane<'_>, change: impl Future<Output = ()>
     let writer = Writer::start(admin.client.clone(), "default", Duration::from_millis(200));
     Box::pin(change).await;
     assert_eq!(writer.stop_and_check().await.failed, [].into());
-    plane.hosted.kubectl(1, &["delete", "--raw=/api/v1/namespaces/default/configmaps"]).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
