@@ -149,9 +149,7 @@ async fn other_volumes_are_replaced_only_with_consent_and_a_rollback_never_stall
             .unwrap();
         release.roll_back_to(1).await;
         release.wait().await.unwrap();
-        // The wait does not cover a Pod that is terminating.
-        let pods = plane.pods_of(Etcd).await;
-        assert_eq!(pods.iter().filter(|pod| !pod.terminating).count(), 1, "{pods:?}");
+        assert_eq!(plane.pods_of(Etcd).await.len(), 1);
         read_secrets(plane.hosted).await;
 
         while_writing(plane, async {
