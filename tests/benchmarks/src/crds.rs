@@ -37,7 +37,13 @@ pub(crate) async fn install(client: &Client) -> Result<()> {
                 "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
             },
         });
-        definitions.create(&PostParams::default(), &serde_json::from_value(definition)?).await?;
+        let definition: CustomResourceDefinition = serde_json::from_value(definition)?;
+        // On saturated CPUs, the client can time out although the API server has created the CRD.
+        let create = async || match definitions.create(&PostParams::default(), &definition).await {
+            Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
+            created => created.map(drop),
+        };
+        eventually("the CRD is created", TIMEOUT, create).await;
     }
 
     for _ in 0..LISTS {
