@@ -58,7 +58,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 fn prepare(name: &str, arguments: &Arguments) -> Result<Command> {
     let has_argo_cd = arguments.line.iter().any(|word| word.contains("argo-cd"));
     let fixtures: &[Fixture] = match name {
-        "election" | "failures" | "idle" | "peak-writes" | "proxy" | "wake" => &[],
+        "election" | "failures" | "idle" | "idle-crds" | "peak-writes" | "proxy" | "wake" => &[],
         "upgrade" => &[Fixture::PreviousServers],
         "backup" | "restore" => &[Fixture::Minio],
         "fleet" => &[

@@ -1,4 +1,4 @@
-//! Compares the idle cost of the default install with that of plain Pods, without and with many CRDs.
+//! Compares the idle cost of the default install with that of plain Pods, without or with many CRDs.
 //!
 //! Both sides run at the same time, so that the machine's drift affects them equally. Each side has
 //! its own node, so that the work of a kubelet and a container runtime belongs to one side.
@@ -27,11 +27,18 @@ const EMPTY_NODE: u8 = 2;
 /// The programs of a node that work for its Pods. The kernel truncates names to 15 bytes.
 const NODE_PROGRAMS: [&str; 3] = ["kubelet", "containerd", "containerd-shim"];
 
-pub(crate) async fn run() -> Result<()> {
-    run_for_about(10, Box::pin(measure())).await
+/// What the hosted clusters contain.
+#[derive(Clone, Copy)]
+pub(crate) enum Content {
+    Empty,
+    Crds,
 }
 
-async fn measure() -> Result<()> {
+pub(crate) async fn run(content: Content) -> Result<()> {
+    run_for_about(8, Box::pin(measure(content))).await
+}
+
+async fn measure(content: Content) -> Result<()> {
     let nodes = TestNodes::own("bench-idle", |it| it.nodes = node_of(Kind::Pilothouse)).await;
     let cluster = &nodes.cluster;
     let pod = json!({ "nodeSelector": { "kubernetes.io/hostname": DNS_NODE } });
@@ -49,12 +56,18 @@ async fn measure() -> Result<()> {
     });
     with_both(both, async |[plain, ours]| {
         let mut results = Results::of_this_run();
-        compare([plain, ours], "", &mut results).await?;
-        measure_supervisors(ours, &mut results).await?;
-
-        tokio::try_join!(plain.install_crds(), ours.install_crds())?;
-        compare([plain, ours], "crds/", &mut results).await?;
-        results.publish("idle")
+        match content {
+            Content::Empty => {
+                compare([plain, ours], &mut results).await?;
+                measure_supervisors(ours, &mut results).await?;
+                results.publish("idle")
+            }
+            Content::Crds => {
+                tokio::try_join!(plain.install_crds(), ours.install_crds())?;
+                compare([plain, ours], &mut results).await?;
+                results.publish("idle-crds")
+            }
+        }
     })
     .await?;
 
@@ -62,8 +75,8 @@ async fn measure() -> Result<()> {
     Ok(())
 }
 
-/// Measures both sides once they have settled. `prefix` begins the name of each quantity.
-async fn compare([plain, ours]: [&Side<'_>; 2], prefix: &str, results: &mut Results) -> Result<()> {
+/// Measures both sides once they have settled.
+async fn compare([plain, ours]: [&Side<'_>; 2], results: &mut Results) -> Result<()> {
     sleep(SETTLE_TIME).await;
     let (empty, first, second) =
         tokio::try_join!(usage_of_node(plain.plane.cluster, EMPTY_NODE), usage_of(plain), usage_of(ours))?;
@@ -76,7 +89,7 @@ async fn compare([plain, ours]: [&Side<'_>; 2], prefix: &str, results: &mut Resu
             ("memory-in-pods", pods.memory),
             ("pods", side.plane.pods as f64),
         ] {
-            results.add(side.kind, &format!("{prefix}{quantity}"), value);
+            results.add(side.kind, quantity, value);
         }
     }
     Ok(())

@@ -53,6 +53,8 @@ enum Command {
     Proxy(proxy::Arguments),
     /// Measure the CPU and memory use of an idle default install
     Idle,
+    /// Measure the same with 500 CRDs. This needs CPUs that both sides together do not saturate
+    IdleCrds,
     /// Measure how long a write takes to reach the backup
     Backup,
     /// Measure a restore of the whole cluster, and of one namespace
@@ -81,7 +83,8 @@ async fn main() -> Result<()> {
         Command::Election => election::run().await,
         Command::PeakWrites => peak_writes::run().await,
         Command::Proxy(options) => proxy::run(options).await,
-        Command::Idle => idle::run().await,
+        Command::Idle => idle::run(idle::Content::Empty).await,
+        Command::IdleCrds => idle::run(idle::Content::Crds).await,
         Command::Backup => backup::run().await,
         Command::Restore => restore::run().await,
         Command::Wake => wake::run().await,

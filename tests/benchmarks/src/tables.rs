@@ -31,11 +31,11 @@ const COMPARED: [Row; 24] = [
     ("peak-writes", "writes-per-second", "Peak writes per second", 0),
     ("idle", "millicores", "Idle CPU (millicores)", 0),
     ("idle", "memory", "Idle memory (MiB)", 0),
-    ("idle", "crds/millicores", "Idle CPU with 500 CRDs (millicores)", 0),
-    ("idle", "crds/memory", "Idle memory with 500 CRDs (MiB)", 0),
     ("idle", "pods", "Pods", 0),
     ("idle", "supervisor-memory", "Idle memory of one supervisor (MiB)", 1),
     ("idle", "supervisor-size", "Size of its binary (MB)", 0),
+    ("idle-crds", "millicores", "Idle CPU with 500 CRDs (millicores)", 0),
+    ("idle-crds", "memory", "Idle memory with 500 CRDs (MiB)", 0),
 ];
 
 const PROXY: [Row; 14] = [
