@@ -149,7 +149,9 @@ async fn other_volumes_are_replaced_only_with_consent_and_a_rollback_never_stall
             .unwrap();
         release.roll_back_to(1).await;
         release.wait().await.unwrap();
-        assert_eq!(plane.pods_of(Etcd).await.len(), 1);
+        // The kubelet deletes a stopped Pod's object a moment later, and `wait` does not wait for that.
+        let pods = plane.pods_of(Etcd).await;
+        assert_eq!(pods.iter().filter(|pod| !(pod.terminating && pod.finished)).count(), 1, "{pods:#?}");
         read_secrets(plane.hosted).await;
 
         while_writing(plane, async {

@@ -99,3 +99,24 @@ fn an_update_that_etcd_does_not_start_fails_a_wait_although_its_pod_is_outdated(
         assert_eq!((found.reason, found.on_wait), (reason, OnWait::Fail));
     }
 }
+
+#[test]
+fn a_scale_down_is_complete_once_the_removed_member_has_stopped() {
+    const REMOVED: &str = "demo-etcd-3";
+    let mut cluster = Cluster::healthy();
+    let signals = &mut cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap().signals;
+    (signals.leader, signals.members, signals.voters) = (Some(true), Some(3), Some(3));
+    let is_complete = |cluster: &Cluster| verdict(cluster).is_complete_except_rotations();
+
+    cluster.add(REMOVED, Component::Etcd);
+    assert!(!is_complete(&cluster), "the Pod is ready");
+
+    cluster.pods.get_mut(REMOVED).unwrap()["metadata"]["deletionTimestamp"] = json!("2026-11-23T02:00:30Z");
+    assert!(!is_complete(&cluster), "the Pod is terminating");
+
+    cluster.silence(REMOVED, json!({"phase": "Pending"}));
+    assert!(!is_complete(&cluster), "the Pod is terminating, and has never run");
+
+    cluster.silence(REMOVED, json!({"phase": "Succeeded"}));
+    assert!(is_complete(&cluster), "{:?}", verdict(&cluster));
+}
