@@ -152,7 +152,7 @@ fn values_that_could_do_lasting_harm_fail_the_rendering() -> Result<()> {
         ("{apiServer: {externalAddresses: [new.example.org]}}", "belongs to no tenant"),
         (
             "{backup: {url: 's3://backups/gone?region={{ .Release.Name }}'}}",
-            "backup prefix s3://backups/gone",
+            "backup prefix s3://backups/gone, which may belong to another tenant",
         ),
     ] {
         let error = Folder::with(&[("tenants/new.yaml", &new_tenant(values))])?.error();
