@@ -14,6 +14,8 @@ use crate::row::RowState;
 const EXIT_CODE_CONFIG: i32 = 78;
 /// 128 + SIGKILL.
 const EXIT_CODE_KILLED: i32 = 137;
+/// What containerd reports for a container that is gone after its node has restarted.
+const REASON_LOST: &str = "Unknown";
 
 /// Returns the problem of a Pod whose process has last exited because of its settings.
 pub(super) fn rejection(pod: &Pod, component: Component) -> Option<Problem> {
@@ -215,10 +217,10 @@ pub(super) fn describe_exit(terminated: &ContainerStateTerminated) -> String {
         text = format!("{text}: {reason}");
     }
 
-    // The last line of a killed process says nothing about the kill.
-    if terminated.exit_code != EXIT_CODE_KILLED
-        && let Some(line) = last_line(terminated)
-    {
+    // The last line of a process says nothing about a kill or a power failure.
+    let was_cut_off =
+        terminated.exit_code == EXIT_CODE_KILLED || terminated.reason.as_deref() == Some(REASON_LOST);
+    if !was_cut_off && let Some(line) = last_line(terminated) {
         text = format!("{text}: {line}");
     }
     text

@@ -164,6 +164,13 @@ fn an_oom_kill_is_reported() {
 }
 
 #[test]
+fn a_power_failure_is_not_explained_by_the_last_line_of_the_log() {
+    let lost = json!({"exitCode": 255, "reason": "Unknown", "message": "an unrelated line"});
+    let (_, reason) = state_and_reason(with_container(&json!({"terminated": lost})));
+    assert_eq!(reason, "container kube-apiserver exited with code 255: Unknown");
+}
+
+#[test]
 fn a_pending_pod_shows_its_current_step() {
     let creating = with_container(&json!({"waiting": {"reason": "ContainerCreating"}}));
     let (state, reason) = state_and_reason(creating);
