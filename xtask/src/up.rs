@@ -80,7 +80,7 @@ impl Arguments {
     /// would have no effect on the build.
     fn check_order(&self) -> Result<()> {
         match ["--kubernetes", "--from-source", "--mirror"].into_iter().find(|flag| self.passes_on(flag)) {
-            Some(flag) => bail!("put {flag} before the flags for `pilothouse up`"),
+            Some(flag) => bail!("put {flag} directly after `cargo xtask up`, before flags such as --detach"),
             None => Ok(()),
         }
     }
@@ -116,7 +116,7 @@ mod tests {
         assert_eq!((first.kubernetes.as_str(), first.origin.from_source), ("1.36", true));
         assert_eq!(first.flags, ["--detach"]);
         let error = parse(&["--detach", "--kubernetes=1.36"]).check_order().unwrap_err();
-        assert_eq!(error.to_string(), "put --kubernetes before the flags for `pilothouse up`");
+        assert!(error.to_string().starts_with("put --kubernetes directly after `cargo xtask up`"), "{error}");
     }
 
     #[test]

@@ -143,9 +143,9 @@ fn data_deleted() -> Problem {
         Reason::EtcdDataDeleted,
         "the data directory was deleted while etcd runs; the member is replaced once the others have a \
          quorum without it",
-        "if the other members are ready, only run `pilothouse wait`; if no other member has the data, \
+        "if the other members are ready, no action is needed; if no other member has the data, \
          run `pilothouse restore --identity FILE --discard-data`; without a \
-         continuous backup, save it with `etcd-supervisor snapshot` before etcd exits",
+         continuous backup, save the data with `etcd-supervisor snapshot` before etcd exits",
     )
 }
 
