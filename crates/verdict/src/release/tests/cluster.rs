@@ -47,6 +47,14 @@ impl Cluster {
         cluster
     }
 
+    /// Like [`Self::healthy`], with an etcd leader that reports three voters.
+    pub(super) fn with_etcd_leader() -> Self {
+        let mut cluster = Self::healthy();
+        let signals = &mut cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap().signals;
+        (signals.leader, signals.members, signals.voters) = (Some(true), Some(3), Some(3));
+        cluster
+    }
+
     /// Adds a ready Pod.
     pub(super) fn add(&mut self, name: &str, component: Component) {
         self.pods.insert(name.to_owned(), pod(name, component));

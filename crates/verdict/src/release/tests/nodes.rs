@@ -11,9 +11,7 @@ const ETCD: &str = "demo-etcd-1";
 const API_SERVER: &str = "demo-kube-apiserver-5c4b-aaaaa";
 
 fn with_dead_node(pods: &[&str]) -> Cluster {
-    let mut cluster = Cluster::healthy();
-    let signals = &mut cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap().signals;
-    (signals.leader, signals.members, signals.voters) = (Some(true), Some(3), Some(3));
+    let mut cluster = Cluster::with_etcd_leader();
     for name in pods {
         cluster.pods.get_mut(*name).unwrap()["spec"]["nodeName"] = json!("node-2");
         cluster.answers.insert((*name).to_owned(), Err("no response".to_owned()));

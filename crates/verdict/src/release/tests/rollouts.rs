@@ -12,9 +12,7 @@ const WHY: &str = "network.serviceSubnets cannot change";
 
 /// The API servers' template has new arguments, and two Pods with them have just started.
 fn upgrading() -> Cluster {
-    let mut cluster = Cluster::healthy();
-    let signals = &mut cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap().signals;
-    (signals.leader, signals.members, signals.voters) = (Some(true), Some(3), Some(3));
+    let mut cluster = Cluster::with_etcd_leader();
     cluster.deployments[0]["spec"]["template"]["spec"]["containers"][1]["args"] = json!(["new"]);
 
     for name in NEW {
@@ -103,9 +101,7 @@ fn an_update_that_etcd_does_not_start_fails_a_wait_although_its_pod_is_outdated(
 #[test]
 fn a_scale_down_is_complete_once_the_removed_member_has_stopped() {
     const REMOVED: &str = "demo-etcd-3";
-    let mut cluster = Cluster::healthy();
-    let signals = &mut cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap().signals;
-    (signals.leader, signals.members, signals.voters) = (Some(true), Some(3), Some(3));
+    let mut cluster = Cluster::with_etcd_leader();
     let is_complete = |cluster: &Cluster| verdict(cluster).is_complete_except_rotations();
 
     cluster.add(REMOVED, Component::Etcd);
