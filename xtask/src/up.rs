@@ -116,7 +116,10 @@ mod tests {
         assert_eq!((first.kubernetes.as_str(), first.origin.from_source), ("1.36", true));
         assert_eq!(first.flags, ["--detach"]);
         let error = parse(&["--detach", "--kubernetes=1.36"]).check_order().unwrap_err();
-        assert!(error.to_string().starts_with("put --kubernetes directly after `cargo xtask up`"), "{error}");
+        assert_eq!(
+            error.to_string(),
+            "put --kubernetes directly after `cargo xtask up`, before flags such as --detach"
+        );
     }
 
     #[test]

@@ -91,7 +91,7 @@ async fn up(arguments: UpArguments) -> Result<ExitCode> {
     println!(
         "\nTo try the chart:\n  \
          export KUBECONFIG={}\n  \
-         cargo xtask images --profile ci --output target/images\n  \
+         cargo xtask images --profile ci --output target/images &&\n    \
          cargo xtask management-cluster load-images{flags} target/images/*.tar\n  \
          helm install demo charts/hosted-control-plane --namespace tenant --create-namespace\n\n\
          Remove it all with: cargo xtask management-cluster down{flags}",
