@@ -205,7 +205,8 @@ pub enum Reason {
     RestartPending,
     /// Manifests, add-ons or routes are being applied or checked.
     ApplyingObjects,
-    /// The revocation of a kubeconfig is not applied or backed up yet.
+    /// The revocation of a kubeconfig is not applied or backed up yet. A new cluster-bootstrap Pod also reports this
+    /// until it has checked the bindings.
     RevocationPending,
     /// A rotation of keys or CAs is running. `wait --ignore-rotations` does not wait for it.
     RotationInProgress,
