@@ -1,11 +1,14 @@
 //! Test steps for Kubernetes upgrades, rollbacks and rejected version changes.
 
 use base_names::{Component, ports};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::DeleteParams;
 use management_cluster::ComponentVersions;
 use tokio::time::Instant;
 
 use super::milestones::Milestones;
 use super::{CONTROLLERS, TIMEOUT, Upgrade, kubernetes_version, last_observation, print_row, series};
+use crate::hosted::PodView;
 use crate::load::assert_no_disruption;
 use crate::{Instance, Status};
 use crate::{RowState, eventually};
@@ -101,27 +104,37 @@ impl Upgrade<'_> {
             print_row(&row.await);
         }
 
-        let both = eventually("one new and two old API servers are ready", TIMEOUT, async || {
-            let pods = self.plane.pods_of(Component::KubeApiserver).await;
-            let ready = |version: &str| {
-                pods.iter()
-                    .filter(|pod| pod.ready && !pod.terminating && pod.image.ends_with(version))
-                    .count()
-            };
-            match (ready(&self.older.kubernetes), ready(&self.newer.kubernetes)) {
-                both @ (2, 1) => Ok(both),
-                other => Err(other),
-            }
-        })
-        .await;
-        println!("half done: {} old and {} new API servers serve", both.0, both.1);
+        let old = self.until_half_done().await;
         load.mark("half done");
-        load.wait_for_progress().await;
 
+        // An old API server can still start after a new one has served.
+        self.tenant.objects::<Pod>().delete(&old.name, &DeleteParams::default()).await.unwrap();
+        self.plane.until_gone(&old, TIMEOUT).await;
+        self.until_half_done().await;
+
+        // A running rollout could finish during Helm's hook, which would make the upgrade final.
+        let took = self.plane.release.roll_back().await.took;
+        println!("helm rollback took {took:.1?}");
         self.pause(false).await;
-        self.roll_back().await;
+        self.plane.until_healthy(TIMEOUT).await;
         assert_no_disruption(&load.finish("a partial upgrade rolled back").await);
         self.recorded(self.older).await;
+    }
+
+    /// Waits until one new and two old API servers serve. Returns an old one.
+    async fn until_half_done(&self) -> PodView {
+        eventually("one new and two old API servers are ready", TIMEOUT, async || {
+            let pods = self.plane.pods_of(Component::KubeApiserver).await;
+            let ready = |version: &str| -> Vec<&PodView> {
+                let serving = pods.iter().filter(|pod| pod.ready && !pod.terminating);
+                serving.filter(|pod| pod.image.ends_with(version)).collect()
+            };
+            match (&ready(&self.older.kubernetes)[..], ready(&self.newer.kubernetes).len()) {
+                ([old, _], 1) => Ok((*old).clone()),
+                (old, new) => Err((old.len(), new)),
+            }
+        })
+        .await
     }
 
     /// Runs the complete upgrade by changing one value.
