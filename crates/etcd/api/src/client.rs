@@ -14,6 +14,7 @@ use net::tls::TlsFiles;
 
 use crate::connect::{etcd_client_for_address, etcd_client_without_timeout, local_client};
 use crate::error::EtcdError;
+use crate::probe::probe_read;
 
 /// The key used for linearizable reads. It does not have to exist.
 const PROBE_KEY: &str = "/pilothouse/etcd/probe";
@@ -152,7 +153,7 @@ impl MemberClient {
         options: GetOptions,
     ) -> Result<Access, EtcdError> {
         let mut client = self.client.clone();
-        let read = client.get(PROBE_KEY, Some(options.with_count_only()));
+        let read = probe_read(&mut client, PROBE_KEY, options.with_count_only());
         match self.request(timeout, action, read).await {
             Ok(_) => Ok(Access::Granted),
             Err(error) if error.is_denied() => Ok(Access::Denied),

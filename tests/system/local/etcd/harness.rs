@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base_process::{ChildExit, Signal, Spawn};
 use base_status::StatusDocument;
-use etcd_api::etcd_client;
+use etcd_api::{MemberClient, etcd_client};
 use etcd_client::{Client, GetOptions};
 use net::tls::TlsFiles;
 use serde_json::{Value, json};
@@ -321,6 +321,11 @@ impl Cluster {
 
     pub(crate) async fn client_of(&self, member: usize) -> Client {
         etcd_client(&[self.members[member].url(1)], &self.files()).await.unwrap()
+    }
+
+    /// The client with which a supervisor probes a member.
+    pub(crate) async fn probe_client(&self, member: usize) -> MemberClient {
+        MemberClient::new(&self.members[member].url(1), &self.files()).await.unwrap()
     }
 
     /// Waits until all members are ready voters. Returns how long that took.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use base_status::StatusDocument;
+use futures_util::future::{join_all, select_all};
 use net::tls::TlsFiles;
 use nix::sys::signal::Signal;
 use test_harness::{Frozen, Instance, LocalPlane, eventually, rounds, send_signal};
@@ -88,6 +89,37 @@ async fn a_stopping_leader_hands_over_while_a_watch_is_open() {
     assert_eq!(report.problems(), [""; 0]);
     assert_eq!((report.failed_reads(), report.failed_writes()), (0, 0));
     assert_eq!(plane.elections().len(), elections + 1);
+}
+
+/// etcd ends each open read when it learns of a new leader. A failed probe would make its member unready.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handover_fails_no_probe() {
+    const HANDOVERS: usize = 20;
+    let cluster = Cluster::healthy(3, &[]).await;
+    let members = join_all((0..3).map(|member| cluster.probe_client(member))).await;
+
+    let probe_until_failure = async |member: usize| loop {
+        if let Err(error) = members[member].read_linearizable(TIMEOUT).await {
+            return error;
+        }
+    };
+    let hand_over = async {
+        for _ in 0..HANDOVERS {
+            let leader = eventually("a member leads", TIMEOUT, async || {
+                let leads = join_all(members.iter().map(|it| it.confirm_leadership(TIMEOUT))).await;
+                leads.iter().position(|leads| *leads).ok_or(())
+            })
+            .await;
+            let next = members[(leader + 1) % 3].status(TIMEOUT).await.unwrap().member;
+            members[leader].transfer_leadership(next).await.unwrap();
+        }
+    };
+
+    let probes = select_all((0..3).map(|member| Box::pin(probe_until_failure(member))));
+    tokio::select! {
+        () = hand_over => {}
+        (error, ..) = probes => panic!("{error}"),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

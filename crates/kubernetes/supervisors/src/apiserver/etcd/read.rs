@@ -13,9 +13,9 @@ use base_status::StatusRegistry;
 use base_wait::{CheckResult, Condition};
 use etcd_api::{
     ConnectError, MemberClient, describe_error, etcd_client, etcd_client_for_address,
-    etcd_client_for_address_without_timeout, etcd_client_without_timeout,
+    etcd_client_for_address_without_timeout, etcd_client_without_timeout, probe_read,
 };
-use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp};
+use etcd_client::{Compare, CompareOp, GetOptions, PutOptions, Txn, TxnOp};
 use etcd_planner::stored::KeySpace;
 use etcd_proxy::ProxyHandle;
 use net::tls::TlsFiles;
@@ -270,7 +270,7 @@ pub(crate) fn probe_key(prefix: &str) -> String {
 }
 
 async fn linearizable_read(client: &mut etcd_client::Client, prefix: &str) -> Result<EtcdCluster, EtcdError> {
-    let response = client.get(probe_key(prefix), None).await?;
+    let response = probe_read(client, &probe_key(prefix), GetOptions::new()).await?;
     Ok(EtcdCluster(response.header().ok_or(EtcdError::NoHeader)?.cluster_id()))
 }
 
