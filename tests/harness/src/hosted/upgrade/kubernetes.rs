@@ -106,6 +106,7 @@ impl Upgrade<'_> {
 
         let old = self.until_half_done().await;
         load.mark("half done");
+        load.wait_for_progress().await;
 
         // An old API server can still start after a new one has served.
         self.tenant.objects::<Pod>().delete(&old.name, &DeleteParams::default()).await.unwrap();
